@@ -328,6 +328,7 @@ impl Consensus {
 
     /// Becomes the new member `id` of `group`.
     pub(crate) async fn replace(&self, id: u64, group: Group, state: Arc<State>) -> io::Result<()> {
+        state.validate().map_err(io::Error::other)?;
         if let Some(running) = self.running() {
             running.stop().await;
         }

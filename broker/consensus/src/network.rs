@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::consensus::Running;
 use crate::group::{Member, Status};
-use crate::raft::Change;
+use crate::raft::{Change, validate_entries, validate_membership};
 use crate::{Host, Proposal, Report, State, Types, voters};
 
 /// A request to a node. The response is `Result<T, String>`.
@@ -75,13 +75,21 @@ impl MemberRequest {
     pub(crate) async fn serve(self, running: &Running) -> Result<Value, String> {
         let raft = &running.raft;
         match self {
-            Self::Append(request) => json(raft.append_entries(request).await),
+            Self::Append(request) => {
+                validate_entries(request.prev_log_id, &request.entries)?;
+                json(raft.append_entries(request).await)
+            }
             Self::PreVote(request) => json(raft.pre_vote(request).await),
             Self::Vote(request) => json(raft.vote(request).await),
-            Self::Snapshot(vote, meta, snapshot) => json(
-                raft.install_full_snapshot(vote, Snapshot { meta, snapshot })
-                    .await,
-            ),
+            Self::Snapshot(vote, meta, _) if !running.can_install(&vote, meta.last_log_id) => {
+                Err("the snapshot contradicts its leader's vote or the applied entries".to_owned())
+            }
+            Self::Snapshot(vote, meta, snapshot) => {
+                validate_membership(meta.last_membership.membership())?;
+                snapshot.validate()?;
+                let snapshot = Snapshot { meta, snapshot };
+                json(raft.install_full_snapshot(vote, snapshot).await)
+            }
             Self::Transfer(request) => json(raft.handle_transfer_leader(request).await),
             Self::Version => {
                 let confirmed = running.confirm_leadership().await;

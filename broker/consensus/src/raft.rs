@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use core::fmt;
 
+use openraft::type_config::alias::{EntryOf, LogIdOf};
+use openraft::{EntryPayload, Membership};
 use serde::{Deserialize, Serialize};
 
 use crate::map::MapChange;
@@ -37,4 +39,36 @@ impl fmt::Display for Change {
             Self::Map(_) => f.write_str("partition map"),
         }
     }
+}
+
+/// Checks that `entries` follow `previous` without a gap or an older term, and have valid content.
+pub(crate) fn validate_entries(
+    mut previous: Option<LogIdOf<Types>>,
+    entries: &[EntryOf<Types>],
+) -> Result<(), String> {
+    for entry in entries {
+        let (id, before) = (entry.log_id, previous.replace(entry.log_id));
+        if before >= Some(id) || before.map(|it| it.index) != id.index.checked_sub(1) {
+            return Err("the log entries are not consecutive".to_owned());
+        }
+        if let EntryPayload::Membership(membership) = &entry.payload {
+            validate_membership(membership)?;
+        } else if let EntryPayload::Normal(Change::Map(MapChange::Create(created))) = &entry.payload
+        {
+            created.map.validate().map_err(|error| error.to_string())?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that every voter has an address. Otherwise `openraft` panics when it leads.
+pub(crate) fn validate_membership(
+    membership: &Membership<u64, group::Member>,
+) -> Result<(), String> {
+    let is_valid = membership
+        .voter_ids()
+        .all(|id| membership.get_node(&id).is_some());
+    is_valid
+        .then_some(())
+        .ok_or_else(|| "a voter is not among the members".to_owned())
 }

@@ -89,6 +89,12 @@ pub struct State {
 }
 
 impl State {
+    /// Checks a state that was read from a file or received from another node.
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        let valid = self.partitions.iter().try_for_each(|it| it.map.validate());
+        valid.map_err(|error| error.to_string())
+    }
+
     /// The cluster's feature level; the first one until there is a partition map.
     #[must_use]
     pub fn level(&self) -> FeatureLevel {

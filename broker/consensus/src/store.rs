@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::log::LogStore;
 pub(crate) use self::machine::{Record, StateMachine};
 use crate::State;
+use crate::raft::validate_membership;
 
 /// The vote and the log.
 const LOG: &str = "log.json";
@@ -58,7 +59,9 @@ impl Folder {
             let Some(state) = read::<Record>(&folder.path.join(STATE))? else {
                 return Ok(None);
             };
-            let own = |path: PathBuf| read(&path).map(|log| log.filter(|log| log.id == state.id));
+            let own = |path: PathBuf| {
+                read::<log::Log>(&path).map(|log| log.filter(|log| log.id == state.id))
+            };
             let log = match own(folder.path.join(LOG)) {
                 Ok(Some(log)) => log,
                 other => {
@@ -71,6 +74,10 @@ impl Folder {
                     log
                 }
             };
+            validate_membership(state.content.membership.membership())
+                .and_then(|()| state.content.state.validate())
+                .and_then(|()| log.content.validate())
+                .map_err(|reason| io::Error::new(ErrorKind::InvalidData, reason))?;
             *owner = state.id;
             Ok(Some((
                 LogStore::new(folder.clone(), state.id, log.content),
@@ -109,7 +116,8 @@ impl Folder {
     /// The stored state without its log, for a member whose log is lost.
     pub(crate) async fn salvage(&self) -> Option<Record> {
         let read = self.blocking(|folder| read(&folder.path.join(STATE)));
-        Some(read.await.ok()??.content)
+        let record: Record = read.await.ok()??.content;
+        record.state.validate().is_ok().then_some(record)
     }
 
     async fn write(&self, name: &'static str, id: u64, bytes: Vec<u8>) -> io::Result<()> {

@@ -13,6 +13,7 @@ use broker_consensus::{
     Consensus, Entry, Host, Peer, ProposeError, Revision, Settings, State, Unavailable, read_backup,
 };
 use cluster_link::FeatureLevel;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -439,4 +440,37 @@ async fn the_newest_backup_prevails_among_backups_but_not_over_a_changed_group()
         cluster.start_with("c", backups[2].clone()).await;
         assert_eq!(cluster.settle().await, ["1", "2", "later"]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_that_no_correct_leader_sends_are_refused() {
+    let cluster = Cluster::of(&["a"]).await;
+    let node = cluster.node("a");
+    add(&node, "x").await.unwrap();
+    let stored = fs::read(cluster.1.path().join("a/state.json")).unwrap();
+    let stored: Value = serde_json::from_slice(&stored).unwrap();
+    let record = &stored["content"];
+    let vote = json!({"leader_id": {"term": 50, "node_id": 1}, "committed": true});
+    let log_id =
+        |term: u64, index: u64| json!({"leader_id": {"term": term, "node_id": 1}, "index": index});
+    let snapshot = |last: Value| {
+        let meta = json!({"last_log_id": last, "last_membership": record["membership"], "snapshot_id": ""});
+        json!({"Snapshot": [vote, meta, record["state"]]})
+    };
+    let gap = json!({"Append": {
+        "vote": vote,
+        "prev_log_id": record["applied"],
+        "entries": [{"log_id": log_id(50, 99), "payload": "Blank"}],
+        "leader_commit": log_id(50, 99),
+    }});
+    for (request, reason) in [
+        (gap, "not consecutive"),
+        (snapshot(log_id(51, 99)), "contradicts"),
+        (snapshot(log_id(50, 0)), "contradicts"),
+    ] {
+        let request = json!({"Member": [stored["id"], request]}).to_string();
+        let response = String::from_utf8(node.handle(request.as_bytes()).await).unwrap();
+        assert!(response.contains(reason), "{request}: {response}");
+    }
+    add(&node, "y").await.unwrap();
 }

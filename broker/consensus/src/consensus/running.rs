@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::raft::linearizable_read::LinearizerOption;
+use openraft::type_config::alias::{LogIdOf, VoteOf};
 use openraft::{Config, RaftMetrics, SnapshotPolicy};
 use tokio::sync::{Mutex, watch};
 use tokio::time::sleep_until;
@@ -153,6 +154,15 @@ impl Running {
 
     pub(super) fn is_alive(&self) -> bool {
         self.read(|metrics| metrics.running_state.is_ok())
+    }
+
+    /// Whether a leader with this vote can have a snapshot that ends at `last`. `openraft` panics on any other.
+    pub(crate) fn can_install(&self, vote: &VoteOf<Types>, last: Option<LogIdOf<Types>>) -> bool {
+        let applied = self.record.borrow().applied;
+        last.is_none_or(|last| {
+            last.leader_id <= vote.leader_id
+                && applied.is_none_or(|it| last <= it || last.index > it.index)
+        })
     }
 
     /// The Raft ID and the node ID of the last known leader.

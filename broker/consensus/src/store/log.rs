@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Folder, LOG, encode, lock};
 use crate::Types;
-use crate::raft::Change;
+use crate::raft::{Change, validate_entries};
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(super) struct Log {
@@ -23,6 +23,16 @@ pub(super) struct Log {
 }
 
 impl Log {
+    /// Checks a log that was read from its file, which has no checksum.
+    pub(super) fn validate(&self) -> Result<(), String> {
+        validate_entries(self.purged, &self.entries)?;
+        let last = self.entries.last().zip(self.vote);
+        if last.is_some_and(|(last, vote)| vote.leader_id.term < last.log_id.leader_id.term) {
+            return Err("the vote is older than the last log entry".to_owned());
+        }
+        Ok(())
+    }
+
     /// The feature level that the entries need.
     pub(super) fn level(&self) -> FeatureLevel {
         let levels = self.entries.iter().filter_map(|entry| {

@@ -23,8 +23,8 @@ use crate::{State, Types};
 pub(crate) struct Record {
     pub(crate) group: Group,
     pub(crate) state: Arc<State>,
-    applied: Option<LogIdOf<Types>>,
-    membership: StoredMembershipOf<Types>,
+    pub(crate) applied: Option<LogIdOf<Types>>,
+    pub(super) membership: StoredMembershipOf<Types>,
 }
 
 impl Record {

@@ -3,6 +3,7 @@
 use openraft::storage::{RaftLogStorage as _, RaftStateMachine as _};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{EntryPayload, RaftLogReader as _, StorageError, Vote};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::*;
@@ -111,4 +112,50 @@ fn a_restored_state_of_format_1_keeps_its_origin() {
     let state = read_backup(&sample).unwrap().unwrap();
     assert_eq!(state.origin, Some(7));
     assert_eq!(state.restored_ms, Some(1_798_347_870_000));
+}
+
+#[tokio::test]
+async fn well_formed_files_that_break_an_invariant_are_damaged() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats/2");
+    for (file, field, value, reason) in [
+        (
+            STATE,
+            "/state/partitions/map/partitions",
+            json!([]),
+            "partitions, not 0",
+        ),
+        (
+            STATE,
+            "/state/partitions/map/nodes",
+            json!([]),
+            "partition 0",
+        ),
+        (STATE, "/membership/membership/nodes", json!({}), "a voter"),
+        (
+            LOG,
+            "/entries/0/payload/Membership/nodes",
+            json!({}),
+            "a voter",
+        ),
+        (LOG, "/vote/leader_id/term", json!(0), "the vote is older"),
+        (LOG, "/entries/2/log_id/index", json!(9), "not consecutive"),
+        (
+            LOG,
+            "/entries/2/log_id/leader_id/term",
+            json!(99),
+            "not consecutive",
+        ),
+    ] {
+        let place = tempfile::tempdir().unwrap();
+        for name in [LOG, STATE] {
+            fs::copy(sample.join(name), place.path().join(name)).unwrap();
+        }
+        let path = place.path().join(file);
+        let mut stored: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        *stored["content"].pointer_mut(field).unwrap() = value;
+        fs::write(path, stored.to_string()).unwrap();
+        let error = Folder::new(place.path().into()).open().await.err().unwrap();
+        assert_eq!(error.kind(), ErrorKind::InvalidData);
+        assert!(error.to_string().contains(reason), "{field}: {error}");
+    }
 }
