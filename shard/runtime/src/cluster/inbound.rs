@@ -78,19 +78,20 @@ impl InboundLink {
         let Some((hello, length)) = Hello::read(&self.hello_buffer)? else {
             return Ok(());
         };
-        let existing = self.receiver.take();
-        let existing = existing.filter(|receiver| receiver.is_for(&hello));
-        let is_new = existing.is_none();
-        let receiver = existing.unwrap_or_else(|| Receiver::new(&hello, NODE_WINDOW));
-        self.receiver
-            .insert(receiver)
-            .connect(&hello, &mut self.acks)?;
-        if is_new {
+        if hello.shard != self.key.shard.0 {
+            return Err(LinkError::Malformed);
+        }
+        if let Some(receiver) = self.receiver.as_mut().filter(|it| it.is_for(&hello)) {
+            receiver.connect(&hello, &mut self.acks)?;
+            engine.reopen_inbound_link(self.key, out);
+        } else {
+            // A hello that is refused must not replace the receiver, whose frame numbers the engine shares.
+            let mut receiver = Receiver::new(&hello, NODE_WINDOW);
+            receiver.connect(&hello, &mut self.acks)?;
+            self.receiver = Some(receiver);
             self.settled = hello.first - 1;
             self.received = self.settled;
             engine.open_inbound_link(self.partner, &hello, out);
-        } else {
-            engine.reopen_inbound_link(self.key, out);
         }
         self.is_open = true;
         let hello_buffer = core::mem::take(&mut self.hello_buffer);
@@ -139,6 +140,51 @@ impl InboundLink {
         receiver.write(&mut self.acks);
         if !self.acks.is_empty() {
             channel.send(driver, &mut self.acks);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use cluster_link::link::Sender;
+    use cluster_link::{NodeId, Peer};
+    use shard_engine::{LockstepDetector, Settings, ShardInfo};
+    use shard_topics::RouteVersions;
+    use store_model::WallClock;
+    use wire_message::{Seed, ShardId};
+
+    use super::*;
+
+    #[test]
+    fn a_hello_from_another_shard_than_the_handshake_named_is_refused() {
+        let (peer, shard, now) = (Peer(0), ShardId(0), Instant::ZERO);
+        let info = ShardInfo {
+            lockstep: Arc::new(LockstepDetector::new(1)),
+            shard,
+            shards: 1,
+            seed: Seed(1),
+            versions: Arc::new(RouteVersions::in_cluster(1)),
+            clock: WallClock::default(),
+            store: None,
+            rng_seed: 1,
+        };
+        let mut engine = Engine::new(Arc::new(Settings::default()), info, now);
+        let partner = PeerIncarnation {
+            peer,
+            run: 1,
+            shards: 2,
+        };
+        let mut link = InboundLink::new(InboundLinkKey { peer, shard }, partner);
+        let (metrics, mut out) = (ClusterMetrics::default(), Outputs::default());
+        for (claimed, expected) in [(1, Err(LinkError::Malformed)), (0, Ok(()))] {
+            let mut hello = Vec::new();
+            Sender::new(NodeId([2; 16]), 1, claimed, 2, 0).connect(&mut hello);
+            let result = link.handle_bytes(&hello, &mut engine, &metrics, now, &mut out);
+            assert_eq!(result, expected);
+            assert_eq!(link.receiver.is_some(), result.is_ok());
+            link.disconnect();
         }
     }
 }
