@@ -64,6 +64,9 @@ const DECOY: &str = "$argon2id$v=19$m=19456,t=2,p=1$bm9ib2R5IGlzIGhlcmU$\
 /// Minimum accepted hash length.
 const HASH_BYTES_MIN: usize = 16;
 
+/// Memory for verifying one hash, the most that RFC 9106 recommends. A hash that needs more matches no password.
+const MEMORY_BYTES_MAX: u128 = 2 << 30;
+
 /// Hashes a password with Argon2id and the parameters that OWASP recommends: 19 MiB, two passes.
 ///
 /// # Errors
@@ -225,6 +228,7 @@ impl<'a> Kind<'a> {
                 let computed: Vec<u8> = hex(&digest_of(name, &both));
                 computed.ct_eq(hash.to_ascii_lowercase().as_bytes()).into()
             }
+            Self::Phc(hash) if !fits_memory(hash) => false,
             Self::Phc(hash) => match hash.algorithm.as_str() {
                 "scrypt" => Scrypt::default().verify_password(password, &**hash).is_ok(),
                 name if name.starts_with("pbkdf2") => {
@@ -248,6 +252,18 @@ impl<'a> Kind<'a> {
             }
         }
     }
+}
+
+/// A hash names its own memory cost, and an allocation that fails ends the process.
+fn fits_memory(hash: &PasswordHash) -> bool {
+    let bytes = if hash.algorithm.as_str() == "scrypt" {
+        scrypt::Params::try_from(hash).map_or(0, |it| {
+            128 * u128::from(it.r()) * (u128::from(it.n()) + u128::from(it.p()))
+        })
+    } else {
+        argon2::Params::try_from(hash).map_or(0, |it| u128::from(it.m_cost()) << 10)
+    };
+    bytes <= MEMORY_BYTES_MAX
 }
 
 fn digest_of(name: &str, parts: &[&[u8]]) -> Vec<u8> {
@@ -333,7 +349,7 @@ impl Password {
     pub fn verify_with(&self, memory: &mut HashMemory, password: &[u8]) -> bool {
         match Kind::parse(&self.0) {
             Ok(Kind::Phc(hash)) if hash.algorithm.as_str().starts_with("argon2") => {
-                memory.verify(&hash, password)
+                fits_memory(&hash) && memory.verify(&hash, password)
             }
             kind => kind.is_ok_and(|kind| kind.verify(&self.0, password)),
         }

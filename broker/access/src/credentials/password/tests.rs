@@ -107,3 +107,20 @@ fn invalid_hashes_are_rejected() {
         assert_eq!(Password::new(text), Err(expected), "{text}");
     }
 }
+
+#[test]
+fn a_hash_that_needs_too_much_memory_matches_no_password() {
+    let text = |head: &str| format!("{head}$MDEyMzQ1Njc4OWFiY2RlZg$MDEyMzQ1Njc4OWFiY2RlZg");
+    let fits = |head: &str| fits_memory(&PasswordHash::new(&text(head)).unwrap());
+    assert!(fits("$scrypt$ln=20,r=8,p=1") && fits("$argon2id$v=19$m=2097152,t=1,p=4"));
+    for head in [
+        "$scrypt$ln=40,r=8,p=1",
+        "$scrypt$ln=1,r=8,p=100000000",
+        "$argon2id$v=19$m=2097153,t=1,p=1",
+    ] {
+        assert!(!fits(head), "{head}");
+        let password = Password::new(&text(head)).unwrap();
+        assert!(!password.verify(b"x"));
+        assert!(!password.verify_with(&mut HashMemory::default(), b"x"));
+    }
+}
