@@ -8,6 +8,7 @@ mod import;
 mod index;
 mod names;
 mod pattern;
+mod pattern_guard;
 mod record;
 pub(crate) mod rule;
 mod rule_set;
@@ -19,6 +20,8 @@ pub use self::import::{Translation, rules_of_emqx, rules_of_mosquitto};
 pub(crate) use self::names::last_line;
 pub use self::names::{Names, NamesError};
 pub use self::pattern::{Level, Pattern, PatternError, Placeholder};
+pub(crate) use self::pattern_guard::admit_pattern;
+pub use self::pattern_guard::with_pattern_guard;
 pub(crate) use self::record::{
     PATTERNS_BYTES_MAX, RULE_FIELDS, RULES_MAX, parse_bool, pattern, record_from_strings,
     rule_from_record, rules_from_records,

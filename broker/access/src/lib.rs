@@ -21,7 +21,7 @@ pub use acl::{
     AclRule, Actions, BanFilter, BannedBy, Bans, Condition, DynamicAcl, DynamicAclError,
     DynamicRule, Effect, Level, Names, NamesError, Pattern, PatternError, Placeholder, RuleError,
     RuleList, RuleOrigin, RuleScope, RuleSet, Translation, parse_rules, rules_of_emqx,
-    rules_of_file, rules_of_mosquitto,
+    rules_of_file, rules_of_mosquitto, with_pattern_guard,
 };
 pub use authn::{
     Attempt, AttributeRules, Authenticator, BackoffSettings, Chain, Check, Checks, Expression,

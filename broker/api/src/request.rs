@@ -9,7 +9,7 @@ pub(crate) mod time;
 
 pub use self::error::ErrorCode;
 pub(crate) use self::error::{Problem, run_blocking};
-pub(crate) use self::extract::{BASE, Body, Parameters, PathParams, body_error};
+pub(crate) use self::extract::{BASE, Body, Bulk, Parameters, PathParams, PatternBody, body_error};
 pub(crate) use self::log_files::{LogFiles, remove};
 pub(crate) use self::pagination::{
     Cursor, NamesQuery, PageMeta, PageSpec, apply_on_owner, gather, gather_if, page_by_name,

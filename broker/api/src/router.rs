@@ -281,9 +281,7 @@ fn access() -> OpenApiRouter<BrokerHandle> {
         ))
         .routes(routes!(acl::delete_all_rules))
         .routes(routes!(transfer::export_rules))
-        .routes(
-            routes!(transfer::import_rules).layer(DefaultBodyLimit::max(transfer::FILE_BYTES_MAX)),
-        )
+        .routes(routes!(transfer::import_rules))
         .routes(routes!(bans::list_bans, bans::ban))
         .routes(routes!(bans::ban_many).layer(DefaultBodyLimit::max(bans::LIST_BYTES_MAX)))
         .routes(routes!(bans::unban))

@@ -41,6 +41,20 @@ impl Config {
     /// Never, for a configuration that [`crate::load`] accepted.
     #[must_use]
     pub fn settings(&self, shards: u16) -> Settings {
+        let mut rewrite = Vec::new();
+        for rule in &self.rewrite {
+            rewrite.push(rule.compile(&rewrite));
+        }
+        self.settings_with(shards, rewrite)
+    }
+
+    /// Like [`Self::settings`], with rewrite rules that are already compiled.
+    ///
+    /// # Panics
+    ///
+    /// Never, for a configuration that [`crate::load`] accepted.
+    #[must_use]
+    pub fn settings_with(&self, shards: u16, rewrite: Vec<RewriteRule>) -> Settings {
         Settings {
             node: self.node.name.as_str().into(),
             rules: Arc::default(),
@@ -90,7 +104,7 @@ impl Config {
                 unsubscribed: self.sys_topics.sys_event_messages.client_unsubscribed,
             },
             auto_subscribe: self.auto_subscriptions(),
-            rewrite: self.rewrite.iter().map(rewrite).collect(),
+            rewrite,
             route_cache_topics: self.broker.route_cache_size as usize,
             store_wait_max: self.store.wait_max.0,
             commit: self.commit_settings(),
@@ -304,16 +318,28 @@ fn retained(config: &RetainerConfig, shards: u16) -> RetainedSettings {
     }
 }
 
-fn rewrite(config: &RewriteConfig) -> RewriteRule {
-    RewriteRule {
-        action: match config.action {
-            RewriteAction::All => shard_engine::RewriteAction::All,
-            RewriteAction::Publish => shard_engine::RewriteAction::Publish,
-            RewriteAction::Subscribe => shard_engine::RewriteAction::Subscribe,
-        },
-        source: TopicFilter::try_from(config.source_topic.as_str()).expect(CHECKED),
-        pattern: Regex::new(&config.re).expect(CHECKED),
-        destination: config.dest_topic.as_str().into(),
+impl RewriteConfig {
+    /// Compiles the rule. If a `known` one has the same pattern, which can take megabytes, they share it.
+    ///
+    /// # Panics
+    ///
+    /// Never, for a configuration that [`crate::load`] accepted.
+    #[must_use]
+    pub fn compile<'a>(&self, known: impl IntoIterator<Item = &'a RewriteRule>) -> RewriteRule {
+        let same = known.into_iter().find(|it| it.pattern.as_str() == self.re);
+        RewriteRule {
+            action: match self.action {
+                RewriteAction::All => shard_engine::RewriteAction::All,
+                RewriteAction::Publish => shard_engine::RewriteAction::Publish,
+                RewriteAction::Subscribe => shard_engine::RewriteAction::Subscribe,
+            },
+            source: TopicFilter::try_from(self.source_topic.as_str()).expect(CHECKED),
+            pattern: same.map_or_else(
+                || Regex::new(&self.re).expect(CHECKED),
+                |it| it.pattern.clone(),
+            ),
+            destination: self.dest_topic.as_str().into(),
+        }
     }
 }
 

@@ -29,6 +29,9 @@ use crate::sync::{locked, write_locked};
 use crate::tasks::discard_log::DiscardLog;
 use crate::tasks::{publisher, queue_alarms, sampler, warnings};
 
+/// The pause between two checks for a disk failure.
+const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
 /// The settings with which the control plane starts.
 pub struct ControlSettings {
     /// This node's description.
@@ -266,8 +269,8 @@ impl Control {
         }
     }
 
-    /// Keeps the process's memory below `budget` bytes from now on, and together with its sockets below the host's limit.
-    pub fn limit_memory(&self, budget: u64) {
+    /// Keeps the process's memory below `budget` from now on, and together with its sockets below the host's limit.
+    pub fn limit_memory(&self, budget: memory_limit::MemoryBudget) {
         let dispatcher = self.shared.dispatcher.clone();
         let shards = self.shared.loop_counters.clone();
         tokio::spawn(memory_limit::watch(dispatcher, shards, budget));
@@ -307,6 +310,16 @@ impl Control {
     /// bans and rules are in force and this node is a member of the group, or after `wait` if the cluster is not found.
     pub async fn until_joined(&self, wait: Duration) {
         configuration::until_joined(&self.shared, wait).await;
+    }
+
+    /// Waits until the store or the built-in database takes no writes before a restart, and returns the cause.
+    pub async fn until_disk_failed(&self) -> String {
+        loop {
+            if let Some(cause) = self.shared.disk_failure() {
+                return cause;
+            }
+            tokio::time::sleep(DISK_CHECK_INTERVAL).await;
+        }
     }
 
     /// Makes sure that the other nodes can change the configuration without this one. Takes up to 6 seconds.

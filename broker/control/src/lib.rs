@@ -59,12 +59,12 @@ pub use http::CorsPolicy;
 pub use monitoring::{
     Alarm, AlarmLimits, MonitoringSettings, Outcomes, Severity, metrics, status, sys_topics,
 };
-pub use process::ProcessMetrics;
+pub use process::{MemoryAllowance, MemoryShortage, ProcessMetrics, is_memory_critical};
 pub use rng::random_bytes;
 pub use shard_tls::CertificateSummary;
 pub use shards::{
-    LoopMetrics, Mailboxes, Node, NotReady, ShardMetrics, Snapshot, TraceEvents, TraceSender,
-    default_memory_budget,
+    LoopMetrics, Mailboxes, MemoryBudget, Node, NotReady, ShardMetrics, Snapshot, TraceEvents,
+    TraceSender,
 };
 pub use store_rocks::{CLUSTER_STATE, prepare_to_join};
 pub use sync::{locked, read_locked, write_locked};

@@ -1,11 +1,17 @@
 //! Process and machine metrics from `/proc` and cgroups.
 
+mod allowance;
+
 use core::time::Duration;
 use std::fs;
-use std::path::Path;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use shard_runtime::Turns;
+
+pub(crate) use self::allowance::set_memory_state;
+pub use self::allowance::{MemoryAllowance, MemoryShortage, is_memory_critical};
 
 const DESCRIPTORS: &str = "/proc/self/fd";
 
@@ -125,16 +131,40 @@ pub(crate) fn machine() -> MachineMetrics {
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
     let (cpu_busy, cpu_total) = cpu_times(&stat).unwrap_or_default();
     let memory_bytes = line_bytes(&memory, "MemTotal:").unwrap_or_default();
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let limit = |file: &Path| fs::read_to_string(file).ok()?.trim().parse().ok();
-    let limits = groups.lines().filter_map(|line| cgroup_limit(line, limit));
     MachineMetrics {
         cpu_busy,
         cpu_total,
         memory_bytes,
         available_bytes: line_bytes(&memory, "MemAvailable:").unwrap_or_default(),
-        process_bytes_max: limits.chain([memory_bytes]).min().unwrap_or_default(),
+        process_bytes_max: within_cgroups(memory_bytes).unwrap_or(memory_bytes),
     }
+}
+
+/// The lower of the total memory and the cgroups' limits; `None` if that can't be read now, as for lack of descriptors.
+pub(crate) fn memory_limit() -> Option<u64> {
+    let memory = fs::read_to_string("/proc/meminfo").ok()?;
+    within_cgroups(line_bytes(&memory, "MemTotal:")?).ok()
+}
+
+/// Lowers `bytes` to the limits of the process's cgroups.
+fn within_cgroups(bytes: u64) -> io::Result<u64> {
+    let read = |file: &Path| match fs::read_to_string(file) {
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::NotFound | ErrorKind::PermissionDenied
+            ) =>
+        {
+            Ok(String::new())
+        }
+        other => other,
+    };
+    let groups = read(Path::new("/proc/self/cgroup"))?;
+    let mut files = groups.lines().filter_map(limit_files).flatten();
+    // An unlimited cgroup has `max`.
+    files.try_fold(bytes, |lowest, file| {
+        Ok(lowest.min(read(&file)?.trim().parse().unwrap_or(u64::MAX)))
+    })
 }
 
 /// Busy and total CPU time from the first line of `/proc/stat`: user, nice, system, idle, iowait, irq, softirq, steal.
@@ -147,19 +177,21 @@ fn cpu_times(stat: &str) -> Option<(u64, u64)> {
     Some((total - idle, total))
 }
 
-/// The lowest memory limit of a cgroup and its ancestors. `line` is a v1 or v2 line of `/proc/self/cgroup`. In a container,
+/// The files with the memory limits of a cgroup and its ancestors. `line` is a v1 or v2 line of `/proc/self/cgroup`. In a container,
 /// the cgroup itself may be mounted at the root.
-fn cgroup_limit(line: &str, read: impl Fn(&Path) -> Option<u64>) -> Option<u64> {
+fn limit_files(line: &str) -> Option<Vec<PathBuf>> {
     let mut fields = line.splitn(3, ':');
     let (_, controllers, path) = (fields.next()?, fields.next()?, fields.next()?);
-    let (root, file) = match controllers {
-        "" => ("/sys/fs/cgroup", "memory.max"),
-        "memory" => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+    let (root, names): (_, &[&str]) = match controllers {
+        // Above `memory.high`, the kernel throttles the process until it all but stops.
+        "" => ("/sys/fs/cgroup", &["memory.max", "memory.high"]),
+        "memory" => ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"]),
         _ => return None,
     };
     let groups = Path::new(path.trim_start_matches('/')).ancestors();
-    let limits = groups.filter_map(|group| read(&Path::new(root).join(group).join(file)));
-    limits.min()
+    let folders = groups.map(|group| Path::new(root).join(group));
+    let files = folders.flat_map(|folder| names.iter().map(move |name| folder.join(name)));
+    Some(files.collect())
 }
 
 #[cfg(test)]
@@ -189,21 +221,16 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_cgroup_limit_applies() {
-        let limits = [
-            ("/sys/fs/cgroup/memory.max", 900),
-            ("/sys/fs/cgroup/a/memory.max", 500),
-            ("/sys/fs/cgroup/a/b/memory.max", 700),
-            ("/sys/fs/cgroup/memory/memory.limit_in_bytes", 300),
+    fn the_limits_of_a_cgroup_and_its_ancestors_apply() {
+        let file = |name| Path::new("/sys/fs/cgroup").join(name);
+        let v2 = ["a/memory.max", "a/memory.high", "memory.max", "memory.high"];
+        assert_eq!(limit_files("0::/a").unwrap(), v2.map(file));
+        let v1 = [
+            "memory/a/memory.limit_in_bytes",
+            "memory/memory.limit_in_bytes",
         ];
-        let read = |file: &Path| {
-            let known = limits.iter().find(|(known, _)| Path::new(known) == file);
-            known.map(|(_, limit)| *limit)
-        };
-        assert_eq!(cgroup_limit("0::/a/b/c", read), Some(500));
-        assert_eq!(cgroup_limit("4:memory:/elsewhere", read), Some(300));
-        assert_eq!(cgroup_limit("4:memory:/elsewhere", |_| None), None);
-        assert_eq!(cgroup_limit("9:name=systemd:/a", read), None);
+        assert_eq!(limit_files("4:memory:/a").unwrap(), v1.map(file));
+        assert_eq!(limit_files("9:name=systemd:/a"), None);
     }
 
     #[test]

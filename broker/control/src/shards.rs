@@ -10,6 +10,6 @@ mod snapshot;
 pub(crate) use self::dispatcher::DispatcherHandle;
 pub(crate) use self::live_access::LiveAccess;
 pub use self::mailbox::Mailboxes;
-pub use self::memory_limit::default_memory_budget;
+pub use self::memory_limit::MemoryBudget;
 pub use self::packet_trace::{TraceEvents, TraceSender};
 pub use self::snapshot::{LoopMetrics, Node, NotReady, ShardMetrics, Snapshot};

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use broker_config::value::ListenAddress;
 use broker_config::{Config, Document, Documents};
 use broker_connectors::Plan;
+use broker_control::MemoryAllowance;
 use broker_formats::{JqPool, Registry, SchemaCompiler, SchemaOrigin};
 use broker_plugins::{Extensions, Plugins};
 use serde::Deserialize as _;
@@ -117,13 +118,16 @@ impl Compiler {
             extensions,
             registry,
         };
-        let mut rules = Vec::new();
+        let (allowance, mut rules) = (MemoryAllowance::default(), Vec::new());
         for (id, document) in &config.rule_engine.rules.0 {
             let known = previous.rule_documents.0.get(id);
             let is_unchanged = known.is_some_and(|it| Arc::ptr_eq(it, document));
             let rule = match previous.rules.get(id) {
                 Some(rule) if is_unchanged => Ok(Arc::clone(rule)),
-                other => self.rule(id, &document.value, &catalog, other),
+                other => allowance
+                    .check()
+                    .map_err(|error| error.to_string())
+                    .and_then(|()| self.rule(id, &document.value, &catalog, other)),
             };
             let rule = rule.and_then(|rule| Self::check_references(rule, &catalog));
             let rule = rule.map_err(|why| format!("`{}`: {why}", document.path))?;

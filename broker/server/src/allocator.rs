@@ -1,7 +1,10 @@
 //! The global allocator.
 
+use mimalloc::MiMalloc;
+use shard_uring::MeteredAllocator;
+
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: MeteredAllocator<MiMalloc> = MeteredAllocator(MiMalloc);
 
 /// Disables transparent huge pages.
 ///

@@ -20,7 +20,7 @@ use anyhow::{Context as _, anyhow};
 use broker_access::PolicyDiff;
 use broker_api::{Accounts, Keys};
 use broker_config::{Changes, Config, Effective, FileSnapshot, Loaded, NodeConfig};
-use broker_control::{BrokerHandle, ConfigAction, Control, ReloadRequest};
+use broker_control::{BrokerHandle, ConfigAction, Control, MemoryAllowance, ReloadRequest};
 use broker_integration::{Catalog, Integration};
 use shard_runtime::{BoundListener, ListenerPlan, Listeners};
 use tokio::signal::unix::Signal;
@@ -89,6 +89,7 @@ impl Reload {
         (listeners, engine, integration): (Option<Listeners>, EngineSettings, Integration),
     ) -> Self {
         api_keys.live.set_access_lists(loaded.access_lists.clone());
+        api_keys.live.set_collector(&loaded.config.opentelemetry);
         Self {
             file: file.map(Path::to_owned),
             started: loaded.values.clone(),
@@ -190,8 +191,9 @@ impl Reload {
         let config = config.clone();
         let dynamic = self.access.access_chain.dynamic.clone();
         let former = Arc::clone(&self.access.policy);
-        let read =
-            tokio::task::spawn_blocking(move || access::load(&config, &dynamic, Some(&former)));
+        let read = tokio::task::spawn_blocking(move || {
+            MemoryAllowance::for_patterns(|| access::load(&config, &dynamic, Some(&former)))
+        });
         read.await?
     }
 
@@ -340,6 +342,7 @@ impl Reload {
             control.change_settings(Arc::clone(&engine.settings)).await;
         }
         self.engine = engine;
+        self.api_keys.live.set_collector(&config.opentelemetry);
         control.set_alarm_limits(alarm_limits(&config.alarms));
         let topics = &config.sys_topics;
         if *topics != self.config.sys_topics {

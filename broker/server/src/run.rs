@@ -16,7 +16,8 @@ use broker_config::value::{Auto, List, LogFormat, Network, NodeIo};
 use broker_config::{AlarmsConfig, Config, Loaded};
 use broker_control::{
     AccessChain, AlarmLimits, AuthSettings, Checkpoints, Control, ControlSettings, CorsPolicy,
-    DynamicAccess, LogLevels, Mailboxes, MonitoringSettings, Node, ReloadRequest, random_bytes,
+    DynamicAccess, LogLevels, Mailboxes, MemoryBudget, MonitoringSettings, Node, ReloadRequest,
+    random_bytes,
 };
 use broker_integration::Integration;
 use ipnet::IpNet;
@@ -30,7 +31,7 @@ use tracing::{error, info};
 use crate::api_keys::ApiKeys;
 use crate::cluster::Membership;
 use crate::cores::Assignment;
-use crate::end::{BY_SECOND_SIGNAL, Shutdown, joined};
+use crate::end::{BY_SECOND_SIGNAL, Shutdown, joined, prepare_shutdown};
 use crate::reload::{EngineSettings, Reload};
 use crate::shards_settings::{memory_budget, shards_settings};
 use crate::signals::Signals;
@@ -43,7 +44,7 @@ use crate::{
 ///
 /// # Errors
 ///
-/// If startup or a shard fails. With JSON logging to the console, the error is logged instead.
+/// If startup, a shard or the disk fails. With JSON logging to the console, the error is logged instead.
 pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     let file = arguments.config.as_deref();
     let load = || {
@@ -183,12 +184,13 @@ async fn serve(
         signal = signals.next() => {
             let grace = config.shutdown.grace_period.0;
             info!(code = "broker_stopping", signal, grace_s = grace.as_secs_f64(), "Skein is shutting down; a second signal stops it immediately");
-            service::stopping();
-            control.set_ready(false);
-            control.hand_over().await;
-            tokio::join!(integration.stop(), control.flush_discard_log());
+            prepare_shutdown(&control, &integration).await;
             let end = Shutdown { stop: &stop, grace, ended: &mut ended, signals: &mut signals };
             end.execute(&control).await
+        }
+        cause = control.until_disk_failed() => {
+            let end = Shutdown { stop: &stop, grace: Duration::ZERO, ended: &mut ended, signals: &mut signals };
+            Err(end.after_disk_failure(&control, &integration, &cause).await)
         }
         result = &mut ended => {
             error!(code = "shard_ended", "A shard exited unexpectedly");
@@ -267,7 +269,10 @@ async fn await_cancelled(
 fn auth_settings(config: &Config, cores: &Assignment) -> AuthSettings {
     let settings = &config.authentication_settings;
     let counts = match settings.threads {
-        Auto::Auto => [1, cores.hash_threads(memory_budget(config))],
+        Auto::Auto => [
+            1,
+            cores.hash_threads(memory_budget(config).and_then(MemoryBudget::bytes)),
+        ],
         Auto::Of(threads) => [usize::from(threads); 2],
     };
     let [threads, hash_threads] =

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use broker_config::Config;
 use broker_config::value::{Auto, NodeIo};
+use broker_control::MemoryBudget;
 use nix::sys::statvfs::statvfs;
 use shard_engine::{Access, RuleSet};
 use shard_runtime::{ShardsSettings, StoreSettings, TransportSettings};
@@ -59,11 +60,11 @@ pub(crate) fn shards_settings(
     })
 }
 
-/// The memory budget in bytes; `None` if unlimited.
-pub(crate) fn memory_budget(config: &Config) -> Option<u64> {
+/// The memory budget; `None` if unlimited.
+pub(crate) fn memory_budget(config: &Config) -> Option<MemoryBudget> {
     match config.node.max_memory {
-        Auto::Auto => broker_control::default_memory_budget(),
-        Auto::Of(limit) => limit.finite().map(|bytes| bytes.0),
+        Auto::Auto => Some(MemoryBudget::Auto),
+        Auto::Of(limit) => limit.finite().map(|bytes| MemoryBudget::Bytes(bytes.0)),
     }
 }
 

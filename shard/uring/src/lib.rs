@@ -21,6 +21,7 @@
 #![allow(clippy::disallowed_methods, reason = "drives I/O")]
 
 mod affinity;
+mod allocator;
 mod backend;
 mod checksum;
 mod datagram;
@@ -44,6 +45,7 @@ mod tunnel;
 mod waker;
 
 pub use affinity::{available_cores, set_affinity};
+pub use allocator::{HeapMeter, MeteredAllocator};
 pub use backend::IoBackend;
 pub use datagram::settings::{DatagramSettings, FilterInstruction};
 pub use datagram::{DatagramCounts, DatagramHeader, DatagramKey, Datagrams};

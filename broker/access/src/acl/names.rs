@@ -11,6 +11,8 @@ use regex_automata::nfa::thompson;
 use regex_automata::util::syntax;
 use regex_automata::{Anchored, Input};
 
+use super::pattern_guard::admit_pattern;
+
 /// A set of names, given exactly or by regular expression.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Names {
@@ -156,6 +158,7 @@ impl PartialEq for NamePattern {
 impl Eq for NamePattern {}
 
 fn compile(pattern: &str, bytes_max: usize) -> Result<Automaton, String> {
+    admit_pattern()?;
     let limit = Some(bytes_max);
     let config = dense::Config::new()
         .start_kind(StartKind::Anchored)

@@ -8,7 +8,7 @@ use serde_json::Value;
 use shard_engine::Grant;
 
 use super::QueryError;
-use super::record::{ReplyError, Row, deny_first, topic_rule};
+use super::record::{PatternSize, ReplyError, Row, deny_first, topic_rule};
 use super::reply::{Answer, StoredUser};
 use super::template::{Part, Purpose, Template, TemplateValues, Variable};
 use crate::acl::{parse_bool, rules_from_records};
@@ -212,12 +212,15 @@ impl LdapRequest {
             }
             let mut texts: Vec<_> = values(&it.rules).collect();
             texts.sort_unstable();
+            let mut size = PatternSize::default();
             for text in texts {
                 let value: Value = serde_json::from_str(text)
                     .map_err(|error| ReplyError::Rule(error.to_string()))?;
                 let records = value.as_array().map(Vec::as_slice);
                 let records = records.unwrap_or(core::slice::from_ref(&value));
-                all.push(rules_from_records(records).map_err(ReplyError::Rule)?);
+                let rules = rules_from_records(records).map_err(ReplyError::Rule)?;
+                rules.iter().try_for_each(|rule| size.add(rule))?;
+                all.push(rules);
             }
             return deny_first(all);
         }

@@ -5,7 +5,10 @@ use shard_engine::Grant;
 
 use super::claims::client_rule_set;
 use super::reply::{Answer, StoredUser};
-use crate::acl::{AclRule, Effect, RULE_FIELDS, parse_bool, record_from_strings, rule_from_record};
+use crate::acl::{
+    AclRule, Condition, Effect, PATTERNS_BYTES_MAX, RULE_FIELDS, parse_bool, record_from_strings,
+    rule_from_record,
+};
 use crate::credentials::{HashError, HashSettings};
 
 /// The columns that [`user`] accepts.
@@ -138,10 +141,14 @@ impl RowKind {
         let rows = rows.iter().filter(|row| !row.is_empty());
         match self {
             Self::Rules => {
+                let mut size = PatternSize::default();
                 let mut all = Vec::new();
                 for row in rows {
                     let rule = rule_from_row(row, identity)?;
-                    all.extend(identity.matches(row)?.then_some(rule));
+                    if identity.matches(row)? {
+                        size.add(&rule)?;
+                        all.push(rule);
+                    }
                 }
                 rules(all)
             }
@@ -215,6 +222,25 @@ pub(super) fn deny_first(mut groups: Vec<Vec<AclRule>>) -> Result<Answer, ReplyE
         (has(Effect::Allow), !has(Effect::Deny))
     });
     rules(groups.into_iter().flatten().collect())
+}
+
+/// The bytes of the regular expressions in a reply so far.
+#[derive(Default)]
+pub(super) struct PatternSize(usize);
+
+impl PatternSize {
+    /// Counts a rule. Fails at the limit of one client, before further rules are compiled.
+    pub(super) fn add(&mut self, rule: &AclRule) -> Result<(), ReplyError> {
+        self.0 += rule
+            .conditions
+            .iter()
+            .map(Condition::pattern_bytes)
+            .sum::<usize>();
+        if self.0 > PATTERNS_BYTES_MAX {
+            return Err(ReplyError::TooMany);
+        }
+        Ok(())
+    }
 }
 
 /// Parses a row as a rule, skipping the name columns that the query filters by.

@@ -1,7 +1,7 @@
 //! Redis commands. Client input always stays within one argument.
 
 use super::QueryError;
-use super::record::{ExactMatch, ReplyError, Row, RowKind, deny_first, topic_rule};
+use super::record::{ExactMatch, PatternSize, ReplyError, Row, RowKind, deny_first, topic_rule};
 use super::reply::Answer;
 use super::template::{Purpose, Template, TemplateValues, Variable};
 use crate::credentials::HashSettings;
@@ -124,8 +124,11 @@ impl RedisRequest {
                 RowKind::User(self.hash, false).read(&[row], &ExactMatch::default())
             }
             Purpose::Authorization => {
-                let all = row.iter();
-                let all = all.map(|(topic, text)| topic_rule(topic, text).map(|rule| vec![rule]));
+                let mut size = PatternSize::default();
+                let all = row.iter().map(|(topic, text)| {
+                    let rule = topic_rule(topic, text)?;
+                    size.add(&rule).map(|()| vec![rule])
+                });
                 deny_first(all.collect::<Result<_, _>>()?)
             }
         }

@@ -3,6 +3,7 @@
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use broker_control::MemoryShortage;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -124,6 +125,12 @@ impl Problem {
 impl From<std::io::Error> for Problem {
     fn from(error: std::io::Error) -> Self {
         Self::unavailable(format!("disk error: {error}"))
+    }
+}
+
+impl From<MemoryShortage> for Problem {
+    fn from(error: MemoryShortage) -> Self {
+        Self::new(ErrorCode::ExceedLimit, error.to_string())
     }
 }
 

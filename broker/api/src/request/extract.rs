@@ -1,14 +1,15 @@
 //! Extractors for queries, path parameters and bodies that fail with the API's error format.
 
 use axum::Json;
-use axum::extract::rejection::JsonRejection;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, RawPathParams, Request};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use broker_control::MemoryAllowance;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use serde_json::value::RawValue;
 
-use super::error::{ErrorCode, Problem};
+use super::error::{ErrorCode, Problem, run_blocking};
 use super::subjects::{Audited, Subjects};
 
 /// The prefix of all routes.
@@ -16,6 +17,9 @@ pub(crate) const BASE: &str = "/api/v5";
 
 /// Escapes the names `.` and `..`, which browsers remove from a path even if they are percent-encoded.
 const DOT_ESCAPE: char = '\u{ffff}';
+
+/// Maximum number of items in a [`Bulk`] body. A request with more is refused, and changes nothing.
+const BULK_ITEMS_MAX: usize = 10_000;
 
 /// The query parameters.
 pub(crate) struct Parameters<T>(pub(crate) T);
@@ -83,14 +87,73 @@ impl<T: Audited + DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        JsonText::read(request, state).await?.parse().map(Self)
+    }
+}
+
+/// A [`Body`] that may have regular expressions. They are compiled on a blocking thread, within the memory budget.
+pub(crate) struct PatternBody<T>(pub(crate) T);
+
+impl<T: Audited + DeserializeOwned + Send + 'static, S: Send + Sync> FromRequest<S>
+    for PatternBody<T>
+{
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        let text = JsonText::read(request, state).await?;
+        let parse = move || MemoryAllowance::for_patterns(|| text.parse::<T>());
+        run_blocking(parse).await.map(Self)
+    }
+}
+
+/// A JSON array whose items each cost a query to every shard.
+pub(crate) struct Bulk<T>(pub(crate) Vec<T>);
+
+impl<T: Audited + DeserializeOwned, S: Send + Sync> FromRequest<S> for Bulk<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        let Body(items) = Body::<Vec<T>>::from_request(request, state).await?;
+        if items.len() > BULK_ITEMS_MAX {
+            let message = format!("more than {BULK_ITEMS_MAX} items at once");
+            return Err(Problem::new(ErrorCode::ExceedLimit, message));
+        }
+        Ok(Self(items))
+    }
+}
+
+/// A well-formed JSON body that fits into the memory budget when it is parsed.
+struct JsonText {
+    text: Box<RawValue>,
+    subjects: Option<Subjects>,
+}
+
+impl JsonText {
+    async fn read<S: Send + Sync>(request: Request, state: &S) -> Result<Self, Problem> {
         let subjects = request.extensions().get::<Subjects>().cloned();
-        let body = Json::from_request(request, state).await;
-        let Json(body) = body.map_err(|rejection: JsonRejection| {
-            body_error(rejection.status(), rejection.body_text())
-        })?;
-        if let Some(subjects) = subjects {
+        let text = Json::<Box<RawValue>>::from_request(request, state).await;
+        let Json(text) = text.map_err(|it| body_error(it.status(), it.body_text()))?;
+        MemoryAllowance::admit(parsed_bytes(text.get().as_bytes()))?;
+        Ok(Self { text, subjects })
+    }
+
+    fn parse<T: Audited + DeserializeOwned>(self) -> Result<T, Problem> {
+        let body = Json::<T>::from_bytes(self.text.get().as_bytes());
+        let Json(body) = body.map_err(|it| body_error(it.status(), it.body_text()))?;
+        if let Some(subjects) = self.subjects {
             subjects.record(&body);
         }
-        Ok(Self(body))
+        Ok(body)
     }
+}
+
+/// The memory that JSON text can take as a [`Value`]: a tree node per object, and a slot in a growing vector per element.
+fn parsed_bytes(text: &[u8]) -> usize {
+    let bytes = text.iter().map(|byte| match byte {
+        b'{' => 640,
+        b'[' => 128,
+        b',' => 64,
+        _ => 1,
+    });
+    bytes.sum()
 }

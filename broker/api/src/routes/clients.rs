@@ -29,7 +29,7 @@ use self::query::ClientsQuery;
 use self::subscriptions::Subscription;
 use super::cluster::nodes;
 use crate::request::{
-    Body, ErrorCode, PageMeta, PageSpec, PathParams, Problem, apply_on_owner, gather, time,
+    Bulk, ErrorCode, PageMeta, PageSpec, PathParams, Problem, apply_on_owner, gather, time,
 };
 
 /// A session and its client
@@ -337,11 +337,11 @@ pub(crate) async fn kick_client(
 
 /// Disconnect several clients and end their sessions
 ///
-/// Client IDs without a session are ignored.
+/// At most 10000 client IDs. Those without a session are ignored.
 #[utoipa::path(post, path = "/clients/kickout/bulk", tag = "Clients", request_body = [String], responses((status = 204, description = "Their sessions have ended")))]
 pub(crate) async fn kick_clients(
     broker: BrokerHandle,
-    Body(clients): Body<Vec<String>>,
+    Bulk(clients): Bulk<String>,
 ) -> Result<StatusCode, Problem> {
     for client in clients {
         apply_on_owner(&broker, || AdminQuery::End(client.as_str().into())).await?;

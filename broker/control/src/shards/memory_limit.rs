@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use shard_engine::MemoryPressure;
 use shard_runtime::Turns;
+use shard_uring::HeapMeter;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::dispatcher::DispatcherHandle;
@@ -27,6 +29,84 @@ const INTERVAL_MS: (u64, u64) = (10, 1_000);
 /// processes and reclaimable caches.
 const SOCKET_BYTES: u64 = 4096;
 
+/// Reusable memory may not suit the sizes that are needed next. It is deducted only as far as it and the resident memory
+/// together stay below this percentage of the budget. So the levels begin at 95 % and 100 % of resident memory at the latest.
+const DEDUCTION_PERCENT: u64 = 110;
+
+/// The host's limit is read again after this time, or this much growth.
+const LIMIT_INTERVAL: Duration = Duration::from_secs(10);
+const LIMIT_GROWTH_BYTES: u64 = 16 << 20;
+
+/// The memory that the process may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemoryBudget {
+    /// Three quarters of the machine's or cgroup's current limit. The rest is for the kernel's sockets and page cache.
+    Auto,
+    /// A fixed size.
+    Bytes(u64),
+}
+
+impl MemoryBudget {
+    /// Its current size; `None` if the machine's memory is unknown.
+    #[must_use]
+    pub fn bytes(self) -> Option<u64> {
+        self.on_host(process::machine().process_bytes_max)
+    }
+
+    fn on_host(self, host_bytes: u64) -> Option<u64> {
+        match self {
+            Self::Auto => (host_bytes > 0).then_some(host_bytes / 4 * 3),
+            Self::Bytes(bytes) => Some(bytes),
+        }
+    }
+}
+
+/// The limit of the machine or cgroup, which changes when a container is resized.
+struct HostLimit {
+    bytes: u64,
+    read_at: Instant,
+    /// Resident bytes at that time.
+    resident: u64,
+}
+
+impl HostLimit {
+    fn current(&mut self, resident: u64) -> u64 {
+        if self.read_at.elapsed() >= LIMIT_INTERVAL
+            || resident >= self.resident + LIMIT_GROWTH_BYTES
+        {
+            self.bytes = process::memory_limit().unwrap_or(self.bytes);
+            (self.read_at, self.resident) = (Instant::now(), resident);
+        }
+        self.bytes
+    }
+}
+
+/// Memory that is freed but still resident, because it shares its pages with live data.
+#[derive(Default)]
+struct Reusable {
+    /// The meter, and the resident bytes at its start. It runs only while resident memory alone would mean pressure.
+    meter: Option<(HeapMeter, u64)>,
+}
+
+impl Reusable {
+    fn measure(&mut self, resident: Usage) -> u64 {
+        let before = if self.meter.is_some() {
+            MemoryPressure::High
+        } else {
+            MemoryPressure::Normal
+        };
+        if pressure_at(resident.used, resident.budget, before) == MemoryPressure::Normal {
+            self.meter = None;
+            return 0;
+        }
+        let (meter, at_start) = self
+            .meter
+            .get_or_insert_with(|| (HeapMeter::start(), resident.used));
+        let returned = at_start.saturating_sub(resident.used);
+        meter.freed_bytes().saturating_sub(returned)
+    }
+}
+
 /// Bytes in use, and their limit.
 #[derive(Clone, Copy, Debug)]
 struct Usage {
@@ -35,6 +115,20 @@ struct Usage {
 }
 
 impl Usage {
+    /// Deducts reusable memory from resident memory.
+    fn without(self, reusable: u64) -> Self {
+        let deductible = percent_of(self.budget, DEDUCTION_PERCENT).saturating_sub(self.used);
+        Self {
+            used: self.used.saturating_sub(reusable.min(deductible)),
+            ..self
+        }
+    }
+
+    /// Bytes until the last threshold.
+    const fn room(self) -> u64 {
+        percent_of(self.budget, THRESHOLDS[0].1).saturating_sub(self.used)
+    }
+
     /// The process's usage together with its sockets, against the limit of the machine or cgroup. A larger budget overrides that limit.
     fn with_sockets(self, sockets: u64, host_bytes: u64) -> Self {
         Self {
@@ -59,23 +153,34 @@ impl Usage {
     }
 }
 
-/// The budget if none is configured. The rest is for the kernel's sockets and page cache.
-#[must_use]
-pub fn default_memory_budget() -> Option<u64> {
-    let bytes = process::machine().process_bytes_max;
-    (bytes > 0).then_some(bytes / 4 * 3)
-}
-
 /// Samples until the process ends.
-pub(crate) async fn watch(dispatcher: DispatcherHandle, shards: Vec<Arc<Turns>>, budget: u64) {
-    let host_bytes = process::machine().process_bytes_max;
-    let mut pressure = MemoryPressure::Normal;
+pub(crate) async fn watch(
+    dispatcher: DispatcherHandle,
+    shards: Vec<Arc<Turns>>,
+    setting: MemoryBudget,
+) {
+    let mut host = HostLimit {
+        bytes: process::machine().process_bytes_max,
+        read_at: Instant::now(),
+        resident: process::anonymous_bytes(),
+    };
+    let (mut pressure, mut reusable) = (MemoryPressure::Normal, Reusable::default());
     loop {
         let (used, sockets) = (process::anonymous_bytes(), process::sockets(&shards));
-        let own = Usage { used, budget };
-        let total = own.with_sockets(sockets, host_bytes);
+        let host_bytes = host.current(used);
+        // While `/proc` can't be read, the pressure stays as it is.
+        let Some(budget) = setting.on_host(host_bytes).filter(|_| used > 0) else {
+            tokio::time::sleep(Duration::from_millis(INTERVAL_MS.1)).await;
+            continue;
+        };
+        let resident = Usage { used, budget };
+        let own = resident.without(reusable.measure(resident));
+        // The OOM killer counts reusable memory too.
+        let total = resident.with_sockets(sockets, host_bytes);
         let Usage { used, budget } = own.fuller(total);
         let next = pressure_of(own, total, pressure);
+        let ceiling = resident.used + own.room().min(total.room());
+        process::set_memory_state(ceiling.min(own.budget), next >= MemoryPressure::Critical);
         if next != pressure {
             dispatcher.set_memory_pressure(next).await;
             if next > pressure {
@@ -88,10 +193,10 @@ pub(crate) async fn watch(dispatcher: DispatcherHandle, shards: Vec<Arc<Turns>>,
             }
             pressure = next;
         }
-        if pressure > MemoryPressure::Normal {
+        if pressure > MemoryPressure::Normal || reusable.meter.is_some() {
             release_freed_memory();
         }
-        let headroom = own.headroom().min(total.headroom());
+        let headroom = resident.headroom().min(total.headroom());
         let interval_ms = (headroom / GROWTH_BYTES_PER_MS).clamp(INTERVAL_MS.0, INTERVAL_MS.1);
         tokio::time::sleep(Duration::from_millis(interval_ms)).await;
     }
@@ -123,7 +228,7 @@ fn pressure_at(used: u64, budget: u64, before: MemoryPressure) -> MemoryPressure
 }
 
 const fn percent_of(budget: u64, percent: u64) -> u64 {
-    budget / 100 * percent
+    (budget / 100).saturating_mul(percent)
 }
 
 #[cfg(test)]
@@ -149,6 +254,29 @@ mod tests {
         ] {
             pressure = pressure_at(used, 1_000, pressure);
             assert_eq!(pressure, expected, "{used}");
+        }
+    }
+
+    #[test]
+    fn reusable_memory_never_lets_resident_memory_pass_the_budget() {
+        for (used, reusable, expected) in [
+            (820, 0, High),
+            (820, 400, Normal),
+            (949, 900, Normal),
+            (950, 900, High),
+            (1_000, 900, Critical),
+            (2_000, 1_900, Critical),
+        ] {
+            let own = Usage {
+                used,
+                budget: 1_000,
+            }
+            .without(reusable);
+            assert_eq!(
+                pressure_at(own.used, own.budget, Normal),
+                expected,
+                "{used}"
+            );
         }
     }
 

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use broker_config::Config;
-use shard_engine::{MqttSettings, Settings, Zone};
+use broker_control::MemoryAllowance;
+use shard_engine::{MqttSettings, RewriteRule, Settings, Zone};
 use shard_runtime::{ListenerPlan, TransportSettings};
 
 use crate::listeners::plans;
@@ -48,7 +49,8 @@ impl EngineSettings {
         if is_equivalent(before, config) {
             return Ok(self.clone());
         }
-        let (old, mut new) = (&*self.settings, config.settings(self.shards));
+        let old = &*self.settings;
+        let mut new = config.settings_with(self.shards, rewrite_rules(config, &old.rewrite)?);
         for mqtt in new.zones.iter_mut().chain([&mut new.mqtt]) {
             mqtt.queue.priorities.clone_from(&old.mqtt.queue.priorities);
         }
@@ -113,6 +115,19 @@ impl EngineSettings {
         }
         Ok(plans)
     }
+}
+
+/// Compiles the rewrite rules of `config` within the memory budget. Connections keep their version of the settings, so the
+/// versions share unchanged patterns.
+fn rewrite_rules(config: &Config, old: &[RewriteRule]) -> anyhow::Result<Vec<RewriteRule>> {
+    let (allowance, mut rules) = (MemoryAllowance::default(), Vec::new());
+    for (index, rule) in config.rewrite.iter().enumerate() {
+        allowance
+            .check()
+            .with_context(|| format!("`rewrite[{index}].re`"))?;
+        rules.push(rule.compile(old.iter().chain(&rules)));
+    }
+    Ok(rules)
 }
 
 /// Whether both agree in all that [`EngineSettings::changed`] applies.

@@ -126,11 +126,8 @@ impl Reload {
             STANDALONE
         };
         let history = NodeHistory::read(self.config.node.data_dir.as_ref(), &layers.own);
-        if let Some(version) = request.restores {
-            let values = history
-                .state
-                .values_at(version)
-                .map_err(anyhow::Error::msg)?;
+        let restored = request.restored_values(&history.state);
+        if let Some(values) = restored.map_err(anyhow::Error::msg)? {
             layers.restore_own(changes_of(values, scope));
         }
         layers.change_own(request, scope, &self.written)?;
@@ -210,6 +207,7 @@ impl Reload {
         }
         notes.extend(self.check_streams(&loaded.config).await?);
         let (config, report) = self.reconcile(loaded.config, &loaded.values)?;
+        self.engine.changed(&self.config, &config)?;
         drop_in_background(self.read_access(&config, Reread::IfChanged).await?);
         self.read_keys(&config, Reread::IfChanged)?;
         let catalog = self.integration.prepare(&config).await;

@@ -325,8 +325,8 @@ pub enum MemoryPressure {
     /// No restrictions apply.
     #[default]
     Normal,
-    /// New sessions, subscriptions, and retained and delayed messages are refused. Queue limits are
-    /// reduced.
+    /// New sessions, subscriptions, delayed messages, and new or larger retained messages are refused.
+    /// Queue limits are reduced.
     High,
     /// All connections and publishes are refused.
     Critical,

@@ -250,6 +250,8 @@ pub enum NotRetained {
     Fetching,
     /// The limit on the number or the bytes of retained messages is reached.
     Full,
+    /// Memory is short, and the topic has no value or a smaller one.
+    Memory,
     /// A recovered will is older than the topic's value.
     Superseded,
     /// The payload exceeds the size limit.

@@ -17,7 +17,7 @@
 use regex::Regex;
 
 use super::formula::{Condition, DIGESTS, Formula, List};
-use crate::acl::last_line;
+use crate::acl::{admit_pattern, last_line};
 use crate::authn::expression::Property;
 
 /// Maximum nesting depth. Deeper formulas are rejected.
@@ -125,6 +125,7 @@ impl<'a> Parser<'a> {
 
     fn regex(&mut self) -> Result<Regex, FormulaError> {
         let text = self.argument()?;
+        admit_pattern().map_err(FormulaError)?;
         Regex::new(text).map_err(|error| {
             let reason = last_line(&error.to_string());
             FormulaError(format!(

@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::request::{
-    AuditNames, Audited, Body, ErrorCode, NamesQuery, PageMeta, Parameters, PathParams, Problem,
-    page_by_name, run_blocking, search_by_name,
+    AuditNames, Audited, ErrorCode, NamesQuery, PageMeta, Parameters, PathParams, PatternBody,
+    Problem, page_by_name, run_blocking, search_by_name,
 };
 
 pub use file::is_rules_table;
@@ -189,7 +189,7 @@ pub(crate) async fn add_rules(
     broker: BrokerHandle,
     PathParams(kind): PathParams,
     Parameters(query): Parameters<AddQuery>,
-    Body(ManyRules(lists)): Body<ManyRules>,
+    PatternBody(ManyRules(lists)): PatternBody<ManyRules>,
 ) -> Result<StatusCode, Problem> {
     let scope = scope(&kind)?;
     if lists.len() > LISTS_MAX {
@@ -220,7 +220,7 @@ pub(crate) async fn show_rules(
 pub(crate) async fn replace_rules(
     broker: BrokerHandle,
     PathParams((kind, name)): PathParams<(String, String)>,
-    Body(own): Body<OwnRules>,
+    PatternBody(own): PatternBody<OwnRules>,
 ) -> Result<StatusCode, Problem> {
     let scope = scope(&kind)?;
     let list = read(scope, own.or_owner(scope, &name))?;
@@ -254,7 +254,7 @@ pub(crate) async fn show_rules_of_all(broker: BrokerHandle) -> Result<Json<OwnRu
 pub(crate) async fn replace_rules_of_all(
     broker: BrokerHandle,
     Parameters(query): Parameters<AddQuery>,
-    Body(own): Body<OwnRules>,
+    PatternBody(own): PatternBody<OwnRules>,
 ) -> Result<StatusCode, Problem> {
     let lists = vec![read(RuleScope::All, own)?];
     let on_existing = query.existing.unwrap_or(Existing::Replace).into();

@@ -25,7 +25,7 @@ use super::List;
 use super::acl::OwnRules;
 use super::candidate::{self, AccessEdit};
 use crate::auth::Scope;
-use crate::request::{Audited, Body, ErrorCode, Problem, run_blocking, time};
+use crate::request::{Audited, ErrorCode, PatternBody, Problem, run_blocking, time};
 use crate::routes::context::Context;
 
 /// Time limit for examining the clients of a node, and for sampling their publishes. The shards that are unfinished by then are counted as incomplete.
@@ -274,7 +274,7 @@ impl Comparison {
 #[utoipa::path(post, path = "/authorization/preview", tag = "Access", request_body = AccessChange, responses((status = 200, body = AccessImpact)))]
 pub(crate) async fn preview_access(
     context: Context,
-    Body(mut change): Body<AccessChange>,
+    PatternBody(mut change): PatternBody<AccessChange>,
 ) -> Result<Json<AccessImpact>, Problem> {
     let _permit = candidate::test_permit()?;
     let values = change.take_values(&context)?;

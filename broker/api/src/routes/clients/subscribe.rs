@@ -11,7 +11,7 @@ use wire_mqtt::ReasonCode;
 
 use super::no_client;
 use super::subscriptions::parse_qos;
-use crate::request::{AuditNames, Audited, Body, PathParams, Problem};
+use crate::request::{AuditNames, Audited, Body, Bulk, PathParams, Problem};
 
 /// A subscription to make for a client
 #[derive(Deserialize, Serialize, ToSchema)]
@@ -145,7 +145,7 @@ pub(crate) async fn subscribe(
 pub(crate) async fn subscribe_bulk(
     broker: BrokerHandle,
     PathParams(client): PathParams,
-    Body(request): Body<Vec<SubscribeRequest>>,
+    Bulk(request): Bulk<SubscribeRequest>,
 ) -> Result<Json<Vec<SubscribeRequest>>, Problem> {
     let mut granted = Vec::with_capacity(request.len());
     for item in request {
@@ -172,7 +172,7 @@ pub(crate) async fn unsubscribe(
 pub(crate) async fn unsubscribe_bulk(
     broker: BrokerHandle,
     PathParams(client): PathParams,
-    Body(request): Body<Vec<UnsubscribeRequest>>,
+    Bulk(request): Bulk<UnsubscribeRequest>,
 ) -> Result<StatusCode, Problem> {
     for one in request {
         remove_subscription(&broker, &client, one).await?;

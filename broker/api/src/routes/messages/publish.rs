@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use axum::Json;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_control::BrokerHandle;
+use broker_control::{BrokerHandle, is_memory_critical};
 use serde::{Deserialize, Serialize};
 use shard_engine::{AdminQuery, AdminReply, PublishRequest};
 use utoipa::ToSchema;
@@ -156,6 +156,13 @@ async fn publish_all(
     while requests.peek().is_some() {
         let batch: Vec<_> = requests.by_ref().take(BATCH_MAX).collect();
         let (batch_size, before) = (batch.len(), published.len());
+        // Removing a retained message frees memory.
+        if is_memory_critical() && !batch.iter().all(|it| it.retain && it.payload.is_empty()) {
+            let message = format!(
+                "memory is near `node.max_memory`: {before} of {count} messages were accepted"
+            );
+            return Err(Problem::unavailable(message));
+        }
         for (id, request) in (first..).skip(before).zip(&batch) {
             let id = format!("{id:016X}");
             let topic = request.topic.as_str();

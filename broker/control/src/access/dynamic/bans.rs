@@ -16,6 +16,7 @@ use tracing::warn;
 use wire_message::Seed;
 
 use super::lww_map::{LwwMap, RemoteChanges};
+use crate::process::MemoryAllowance;
 use crate::sync::{locked, read_locked, write_locked};
 
 /// Size of the table's cache, which comes on top of the in-memory list.
@@ -232,7 +233,13 @@ impl BanStore {
         if has_pattern && patterns.count() > PATTERNS_MAX {
             return Err(BanError::TooManyPatterns);
         }
-        let compiled = Compiled::new(new).map_err(BanError::Invalid)?;
+        // Existing patterns must not keep an operator from banning a name.
+        let compiled = if has_pattern {
+            MemoryAllowance::for_patterns(|| Compiled::new(new))
+        } else {
+            Compiled::new(new)
+        };
+        let compiled = compiled.map_err(BanError::Invalid)?;
         if let Some(map) = &self.map {
             map.remove_expired(&expired)?;
             map.change(entries(&encoded), &mut header)?;

@@ -110,15 +110,16 @@ impl Engine {
         if pending.is_some_and(|it| matches!(it.retained.front(), Some(Ok(_)))) {
             return None;
         }
-        let is_long_lived =
-            publish.retain && !publish.payload.is_empty() || self.is_delayed_topic(message.topic);
-        let from = if is_long_lived {
+        // Only the topic's owner knows whether a retained message needs more memory.
+        let is_delayed = self.is_delayed_topic(message.topic);
+        let from = if is_delayed {
             MemoryPressure::High
         } else {
             MemoryPressure::Critical
         };
         // Removing a retained message frees memory.
-        if (is_long_lived || !publish.retain) && self.clients.lacks_memory(from) {
+        let is_removal = publish.retain && publish.payload.is_empty() && !is_delayed;
+        if !is_removal && self.clients.lacks_memory(from) {
             return Some(self.refuse_over_limit(key, publish, limit::MEMORY, now, out));
         }
         match block? {

@@ -168,10 +168,12 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
-        let limit = if why == NotRetained::TooLarge {
-            limit::RETAINED_PAYLOAD
-        } else {
-            limit::RETAINED_TOTAL
+        let limit = match why {
+            NotRetained::Memory => limit::MEMORY,
+            NotRetained::TooLarge => limit::RETAINED_PAYLOAD,
+            NotRetained::Fetching | NotRetained::Full | NotRetained::Superseded => {
+                limit::RETAINED_TOTAL
+            }
         };
         self.refuse_over_limit(key, publish, limit, now, out)
     }

@@ -13,7 +13,8 @@ use super::retained_replay::ReplayStep;
 use crate::clients::{Session, TimerId};
 use crate::engine::Engine;
 use crate::interface::{
-    NotRetained, Outputs, RequestId, RetainedChunk, RetainedQuery, Retaining, RingReply,
+    MemoryPressure, NotRetained, Outputs, RequestId, RetainedChunk, RetainedQuery, Retaining,
+    RingReply,
 };
 use crate::key::SessionKey;
 use crate::limits::{
@@ -56,6 +57,13 @@ impl RetainedStore {
             system: SystemRetained::default(),
             search_budget: SearchBudget::default(),
         }
+    }
+
+    /// Whether the topic of `message` has no value, or a smaller one.
+    #[cold]
+    fn would_grow(&self, message: &Message, now: Instant) -> bool {
+        let old = self.messages.get(message.topic(), now);
+        old.is_none_or(|old| old.cost_bytes() < message.cost_bytes())
     }
 
     /// The next chunk of matching retained messages, with its cursor.
@@ -162,6 +170,13 @@ impl Engine {
             self.retained.messages.clear(message.topic());
             self.write_retained(message, now);
             return Ok(());
+        }
+        if self.clients.memory.pressure() >= MemoryPressure::High
+            && retaining == Retaining::Client
+            && self.retained.would_grow(message, now)
+        {
+            self.clients.counters.memory_refused += 1;
+            return Err(NotRetained::Memory);
         }
         let message = self.with_default_expiry(message, now);
         match hold_retained(

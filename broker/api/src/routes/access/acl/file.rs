@@ -6,6 +6,7 @@ use broker_access::{
     Cells, Column, DynamicAcl, DynamicAclError, DynamicRule, RuleScope, Table, TableRow,
     table_record,
 };
+use broker_control::MemoryAllowance;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -15,6 +16,9 @@ use super::record::{OwnRules, RuleRecord};
 
 /// The number of errors after which parsing stops.
 const ERRORS_MAX: usize = 10;
+
+/// The weight of rules after which memory is measured again.
+const CHECK_WEIGHT: usize = 1024;
 
 /// Approximate chunk size of an export.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -74,6 +78,8 @@ struct Parser {
     lists: Vec<OwnRules>,
     /// The approximate memory use of the rules; see [`DynamicRule::weight`].
     weight: usize,
+    allowance: MemoryAllowance,
+    is_out_of_memory: bool,
     /// Messages with their line numbers.
     errors: Vec<String>,
     warnings: Vec<String>,
@@ -168,6 +174,12 @@ impl Parser {
     }
 
     fn parse_json(&mut self, text: &str) {
+        // What is allocated before, or without, any rule: a slice per element, and a list per object.
+        let slices = text.matches([',', '\n']).count() * size_of::<&RawValue>();
+        let lists = text.matches('{').count() * size_of::<OwnRules>();
+        if let Err(error) = MemoryAllowance::admit(slices + lists) {
+            return self.errors.push(error.to_string());
+        }
         let entries = if text.trim_start().starts_with('[') {
             serde_json::from_str::<Vec<&RawValue>>(text)
         } else {
@@ -225,11 +237,16 @@ impl Parser {
         rules
     }
 
-    /// Counts a rule towards the ACL's size limit, which bounds the memory that a file can take.
+    /// Counts a rule towards the ACL's size limit and the memory budget.
     fn add_weight(&mut self, weight: usize, line: impl FnOnce() -> usize) {
         self.weight += weight;
         if self.weight > DynamicAcl::RULES_MAX {
             self.add_error(line(), &DynamicAclError::Full.to_string());
+        } else if self.weight % CHECK_WEIGHT < weight
+            && let Err(error) = self.allowance.check()
+        {
+            self.is_out_of_memory = true;
+            self.add_error(line(), &error.to_string());
         }
     }
 
@@ -238,7 +255,9 @@ impl Parser {
     }
 
     const fn should_stop(&self) -> bool {
-        self.errors.len() >= ERRORS_MAX || self.weight > DynamicAcl::RULES_MAX
+        self.is_out_of_memory
+            || self.errors.len() >= ERRORS_MAX
+            || self.weight > DynamicAcl::RULES_MAX
     }
 }
 

@@ -2,11 +2,11 @@
 
 use axum::Json;
 use axum::body::{Body, Bytes};
-use axum::extract::{FromRequest, Request};
-use axum::http::header;
+use axum::extract::{DefaultBodyLimit, FromRequest, Request};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use broker_access::RuleList;
-use broker_control::{BrokerHandle, OnExisting, RulesChange};
+use broker_control::{BrokerHandle, MemoryAllowance, OnExisting, RulesChange};
 use futures_lite::stream;
 use serde::{Deserialize, Serialize};
 use tokio::task::{JoinError, spawn_blocking};
@@ -17,7 +17,7 @@ use super::{Existing, ManyRules, OwnRules, rules};
 use crate::request::{ErrorCode, Parameters, Problem, Subjects, body_error, run_blocking};
 
 /// Size limit of an import, enough for the maximum number of rules.
-pub(crate) const FILE_BYTES_MAX: usize = 128 << 20;
+const FILE_BYTES_MAX: usize = 128 << 20;
 
 /// Export options
 #[derive(Deserialize, IntoParams)]
@@ -67,7 +67,7 @@ pub(crate) struct UploadedFile {
 impl<S: Send + Sync> FromRequest<S> for UploadedFile {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+    async fn from_request(mut request: Request, state: &S) -> Result<Self, Problem> {
         let kind = request.headers().get(header::CONTENT_TYPE);
         let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
         let kind = kind.split(';').next().unwrap_or_default().trim();
@@ -80,9 +80,22 @@ impl<S: Send + Sync> FromRequest<S> for UploadedFile {
             }
         };
         let subjects = request.extensions().get().cloned().unwrap_or_default();
+        // The parts and their concatenation exist at the same time.
+        let limit = FILE_BYTES_MAX.min(MemoryAllowance::bytes() / 2);
+        DefaultBodyLimit::max(limit).apply(&mut request);
         let bytes = Bytes::from_request(request, state).await;
-        let bytes =
-            bytes.map_err(|rejection| body_error(rejection.status(), rejection.body_text()))?;
+        let bytes = bytes.map_err(|rejection| {
+            let status = rejection.status();
+            let message = if status == StatusCode::PAYLOAD_TOO_LARGE && limit < FILE_BYTES_MAX {
+                format!(
+                    "`node.max_memory` now leaves room for a file of {} MiB",
+                    limit >> 20
+                )
+            } else {
+                rejection.body_text()
+            };
+            body_error(status, message)
+        })?;
         Ok(Self {
             format,
             bytes,

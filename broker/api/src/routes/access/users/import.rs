@@ -20,7 +20,7 @@ use crate::request::{
 };
 
 /// Maximum number of users per import.
-const IMPORT_MAX: usize = 10_000;
+pub(super) const IMPORT_MAX: usize = 10_000;
 
 /// Maximum number of plaintext passwords per import with a slow hash, which takes about 20 ms each.
 const HASHED_MAX: usize = 100;

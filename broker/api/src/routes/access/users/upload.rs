@@ -2,7 +2,7 @@
 
 use broker_access::{ImportedUser, RuleError, UserImport};
 
-use super::import::ImportRecord;
+use super::import::{IMPORT_MAX, ImportRecord};
 use crate::request::Problem;
 
 /// The users in the first file of a form, in any format that `skein users import` takes.
@@ -16,7 +16,8 @@ pub(super) fn users(content_type: &str, body: &[u8]) -> Result<Vec<ImportRecord>
         let (_, imported) = found.map_err(|error| refused(error.to_string()))?;
         serde_json::from_value(imported.to_record()).map_err(|error| refused(error.to_string()))
     };
-    users.map(user).collect()
+    // One more than the limit is enough to refuse the file.
+    users.take(IMPORT_MAX + 1).map(user).collect()
 }
 
 /// The content of the first part that has a file name (RFC 7578).
