@@ -15,7 +15,7 @@ from .pools import USERS
 # Far above every timeout of the broker that a request can meet, also on a saturated machine.
 HANG_DEADLINE_S = 120
 # Other warnings and errors are the right response to some of the steps.
-FAULT = re.compile(r"^.*(?:panicked|record_set_aside).*\n?.*", re.MULTILINE)
+FAULT = re.compile(r"^.*(?:panicked|record_damaged|records_quarantined|buffer_entry_damaged).*\n?.*", re.MULTILINE)
 TENANT = {"set_as_attr": "tenant", "expression": "nth(1, regex_extract(username, '^([^-]+)-'))"}
 
 

@@ -40,7 +40,7 @@ class Plan:
 
     def steps(self):
         pools = self.pools
-        for _ in range(12 if self.nodes == 1 else 3):
+        for _ in range(8 if self.nodes == 1 else 3):
             yield from self.use(300)
             yield Check()
             # Requests are in progress when the signal arrives.

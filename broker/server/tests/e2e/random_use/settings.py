@@ -7,7 +7,7 @@ DURABILITIES = ("memory", "relaxed", "strict")
 MOUNT_POINTS = ("", "m/", "${username}/", "${clientid}/", "$queue/", "$share/q/", "$delayed/1/", "$SYS/")
 STRATEGIES = ("hash_clientid", "hash_topic", "least_inflight", "local", "random", "round_robin", "sticky")
 
-# The keys of `mqtt`, which a zone can override.
+# The keys of `mqtt`. A zone can override some of them.
 MQTT = {
     "await_rel_timeout": ("1s",),
     "exclusive_subscription": BOOLEANS,
