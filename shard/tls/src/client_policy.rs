@@ -46,14 +46,14 @@ impl ClientPolicy {
         for path in &authorities.roots {
             let bytes = read(&mut hash, 1, path)?;
             for root in files::sections::<CertificateDer<'static>>(path, &bytes, CERTIFICATE)? {
-                let is_device = trusted
+                let may_issue = trusted
                     .add(&root)
                     .map_err(|error| files::unusable(path, CERTIFICATE, &error))?;
-                if is_device {
+                if may_issue {
+                    certificates.push(root);
+                } else {
                     // No ticket is shared with a release that trusts this certificate as a CA.
                     hash.update(&[0]);
-                } else {
-                    certificates.push(root);
                 }
             }
         }

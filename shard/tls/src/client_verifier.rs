@@ -125,12 +125,17 @@ impl ClientVerifier {
                 )
                 .map(drop)
         };
-        // A listed certificate is its own and only anchor: many devices may have the same subject.
+        // A listed certificate is first its own and only anchor: many devices may have the same subject.
         let is_listed = self.trusted.has_self_signed(certificate);
-        let verified = if is_listed {
-            anchor_from_trusted_cert(certificate).and_then(|own| verify(&[own], &[]))
-        } else {
-            verify(self.trusted.anchors(), intermediates)
+        let by_itself = is_listed.then(|| verify(&[anchor_from_trusted_cert(certificate)?], &[]));
+        let verified = match by_itself {
+            // A certificate that merely has the name of its CA is not self-signed.
+            None
+            | Some(Err(
+                webpki::Error::InvalidSignatureForPublicKey
+                | webpki::Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_),
+            )) => verify(self.trusted.anchors(), intermediates),
+            Some(verified) => verified,
         };
         let verified = match (verified, &self.version1) {
             (

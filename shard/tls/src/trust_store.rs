@@ -11,7 +11,8 @@ use crate::x509::Fields;
 
 /// Trusted CAs and self-signed device certificates.
 ///
-/// webpki ignores the basic constraints of a trust anchor, so only CAs become anchors.
+/// webpki ignores the basic constraints of a trust anchor, so a certificate with `CA:FALSE` does not become one.
+/// One without basic constraints does, because home-made CAs often lack them.
 #[derive(Debug, Default)]
 pub(crate) struct TrustStore {
     anchors: Vec<TrustAnchor<'static>>,
@@ -19,16 +20,18 @@ pub(crate) struct TrustStore {
     self_signed: BTreeSet<Vec<u8>>,
     names: Vec<DistinguishedName>,
     names_bytes: usize,
-    has_devices: bool,
+    /// Whether an accepted issuer is left out of `names`, because it may be a device.
+    has_unnamed: bool,
 }
 
 impl TrustStore {
-    /// Adds a certificate. Returns whether it is a device's: self-signed, and not a CA.
+    /// Adds a certificate. Returns whether it may issue others.
     pub(crate) fn add(&mut self, certificate: &CertificateDer<'_>) -> Result<bool, webpki::Error> {
         let anchor = anchor_from_trusted_cert(certificate)?;
         let fields = Fields::of(certificate).ok();
         let is_self_signed = fields.as_ref().is_some_and(Fields::is_self_issued);
-        let is_ca = fields.is_some_and(|fields| fields.is_ca().unwrap_or(false));
+        let is_ca = fields.as_ref().is_some_and(Fields::is_marked_as_ca);
+        let may_issue = fields.as_ref().and_then(Fields::ca_flag) != Some(false);
         if is_self_signed {
             self.self_signed.insert(certificate.to_vec());
         }
@@ -39,11 +42,12 @@ impl TrustStore {
             if self.names_bytes > CA_NAMES_BYTES_MAX {
                 self.names.clear();
             }
+        }
+        if may_issue {
             self.anchors.push(anchor.to_owned());
         }
-        let is_device = is_self_signed && !is_ca;
-        self.has_devices |= is_device;
-        Ok(is_device)
+        self.has_unnamed |= !is_ca && (is_self_signed || may_issue);
+        Ok(may_issue)
     }
 
     pub(crate) fn anchors(&self) -> &[TrustAnchor<'static>] {
@@ -55,15 +59,15 @@ impl TrustStore {
         self.self_signed.contains(certificate)
     }
 
-    /// The names of all CAs, or of none if they exceed [`CA_NAMES_BYTES_MAX`].
+    /// The names of all marked CAs, or of none if they exceed [`CA_NAMES_BYTES_MAX`].
     pub(crate) fn ca_names(&self) -> &[DistinguishedName] {
         &self.names
     }
 
-    /// The issuers that a certificate request names. There are none if devices are listed, because
+    /// The issuers that a certificate request names. There are none if one must stay unnamed, because
     /// some clients withhold a certificate whose issuer is missing from a non-empty list.
     pub(crate) fn hints(&self) -> &[DistinguishedName] {
-        if self.has_devices {
+        if self.has_unnamed {
             &[]
         } else {
             self.ca_names()
@@ -79,16 +83,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_certificate_that_may_issue_others_is_an_anchor_and_a_hint() {
+    fn all_but_ca_false_are_anchors_and_only_marked_cas_are_hints() {
         let ca = || IsCa::Ca(BasicConstraints::Constrained(0));
-        for (constraints, usages, count) in [
-            (ca(), vec![], 1),
-            (ca(), vec![KeyCertSign], 1),
-            (ca(), vec![DigitalSignature], 0),
-            (IsCa::ExplicitNoCa, vec![], 0),
-            (IsCa::ExplicitNoCa, vec![KeyCertSign], 0),
-            (IsCa::NoCa, vec![], 0),
-            (IsCa::NoCa, vec![KeyCertSign], 1),
+        for (constraints, usages, counts) in [
+            (ca(), vec![], [1, 1]),
+            (ca(), vec![KeyCertSign], [1, 1]),
+            (ca(), vec![DigitalSignature], [1, 1]),
+            (IsCa::ExplicitNoCa, vec![], [0, 0]),
+            (IsCa::ExplicitNoCa, vec![KeyCertSign], [0, 0]),
+            (IsCa::NoCa, vec![], [1, 0]),
+            (IsCa::NoCa, vec![DigitalSignature], [1, 0]),
+            (IsCa::NoCa, vec![KeyCertSign], [1, 1]),
         ] {
             let mut params = CertificateParams::new(["a".to_owned()]).unwrap();
             (params.is_ca, params.key_usages) = (constraints, usages);
@@ -97,7 +102,7 @@ mod tests {
             store.add(certificate.der()).unwrap();
             assert_eq!(
                 [store.anchors().len(), store.hints().len()],
-                [count; 2],
+                counts,
                 "{params:?}"
             );
             assert!(store.has_self_signed(certificate.der()));

@@ -53,17 +53,20 @@ impl<'a> Fields<'a> {
         self.subject == self.issuer
     }
 
-    /// Whether it may issue certificates, by OpenSSL's rules for a trusted certificate.
-    pub(crate) fn is_ca(&self) -> der::Result<bool> {
-        let usage = self.extension::<BitString>(KeyUsage::OID)?;
-        let may_sign = usage.map(|usage| usage.bits().nth(KEY_CERT_SIGN) == Some(true));
+    /// The `CA` flag, if the certificate has readable basic constraints.
+    pub(crate) fn ca_flag(&self) -> Option<bool> {
         // The type in `x509-cert` rejects a path length above 255, which Java's `keytool` writes.
-        let Some(constraints) = self.extension::<Vec<Any>>(BasicConstraints::OID)? else {
-            let is_version1_root = matches!(self.version, None | Some(0)) && self.is_self_issued();
-            return Ok(may_sign.unwrap_or(is_version1_root));
-        };
+        let constraints = self.extension::<Vec<Any>>(BasicConstraints::OID).ok()??;
         let is_true = |flag: &Any| flag.tag() == Tag::Boolean && flag.value() != [0];
-        Ok(constraints.first().is_some_and(is_true) && may_sign != Some(false))
+        Some(constraints.first().is_some_and(is_true))
+    }
+
+    /// Whether it is recognizable as a CA: by its flag, or else by its key usage or as a version 1 root.
+    pub(crate) fn is_marked_as_ca(&self) -> bool {
+        let usage = self.extension::<BitString>(KeyUsage::OID).ok().flatten();
+        let may_sign = usage.map(|usage| usage.bits().nth(KEY_CERT_SIGN) == Some(true));
+        let is_version1_root = matches!(self.version, None | Some(0)) && self.is_self_issued();
+        self.ca_flag().or(may_sign).unwrap_or(is_version1_root)
     }
 
     /// The extension with this identifier, if the certificate has it.

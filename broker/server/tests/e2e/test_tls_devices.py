@@ -240,6 +240,32 @@ def test_only_listed_self_signed_certificates_are_accepted(start, tmp_path, rsa)
             assert (ACCEPTED in said) == (files in (first, second, leaf)), (files, text)
 
 
+def test_a_ca_without_basic_constraints_issues_and_is_not_named(start, tmp_path, rsa):
+    bare = ["-config", "/dev/null", "-addext", "subjectKeyIdentifier=hash"]
+    ca, listed = certificate(tmp_path / "ca", "home-made", *bare), tmp_path / "listed"
+    device = certificate(tmp_path / "device", "device", "-CA", ca["certfile"], "-CAkey", ca["keyfile"], *LEAF)
+    listed.write_text(Path(ca["certfile"]).read_text() + (certificates() / "ca.pem").read_text())
+    tls = Tls(start, rsa | {"verify": "verify_peer", "cacertfile": str(listed), "ciphers": ",".join(MODERN + LEGACY)})
+    for version in (["-tls1_3"], ["-tls1_2"], MODEM):
+        said, text = tls.s_client(*version, *shown(device))
+        assert ACCEPTED in said, text
+        assert "No client certificate CA names" in text
+
+
+@pytest.mark.parametrize("is_ca_listed", [True, False])
+def test_a_listed_device_of_a_ca_needs_that_ca_and_issues_nothing(start, tmp_path, rsa, is_ca_listed):
+    def issue(by, stem, name, key=EC):
+        return certificate(tmp_path / stem, name, "-CA", by["certfile"], "-CAkey", by["keyfile"], *LEAF, key=key)
+
+    ca, listed = certificate(tmp_path / "ca", "ca"), tmp_path / "listed"
+    # Two have the name of their CA, and so look self-signed.
+    devices = [issue(ca, "a", "device"), issue(ca, "b", "ca"), issue(ca, "c", "ca", ["rsa:2048"])]
+    listed.write_text("".join(Path(it["certfile"]).read_text() for it in devices + [ca] * is_ca_listed))
+    tls = Tls(start, rsa | {"verify": "verify_peer", "cacertfile": str(listed)})
+    assert [ACCEPTED in tls.s_client(*shown(it))[0] for it in devices] == [is_ca_listed] * 3
+    assert not any(ACCEPTED in tls.s_client(*shown(issue(it, "child", "child")))[0] for it in devices)
+
+
 def copies(files, count):
     """Certificates like that of `meter-00000` with other names, for devices that never connect."""
     der = ssl.PEM_cert_to_DER_cert(Path(files["certfile"]).read_text())
