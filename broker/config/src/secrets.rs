@@ -144,7 +144,7 @@ pub fn restore_secrets(edited: &mut Value, former: &Value) {
         Value::String(text)
             if former.as_str().and_then(masked_url).as_deref() == Some(text.as_str()) =>
         {
-            *edited = former.clone()
+            *edited = former.clone();
         }
         Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null => {}
     }

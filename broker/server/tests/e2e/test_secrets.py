@@ -192,14 +192,31 @@ def test_masked_values_that_are_written_back_destroy_no_secret(broker, closed, s
     run(broker, "config", "set", "opentelemetry.headers", run(broker, "config", "get", "opentelemetry.headers"))
     for name in ("endpoint", "headers"):
         assert stored(f"opentelemetry.{name}") == settings["opentelemetry"][name]
-    for path, body in [
-        ("/opentelemetry", shown | {"endpoint": server.url()}),
-        ("/opentelemetry", {"headers": {"new": "******"}}),
-        ("/connectors/http:c", {"url": f"http://{closed}/other?api_key=******"}),
-        ("/configs", {"authentication": [{"backend": "http", "http": {"url": f"http://{closed}/?key=******"}}]}),
+    for path, body, expected in [
+        ("/opentelemetry", shown | {"endpoint": server.url()}, 400),
+        ("/opentelemetry", {"headers": {"new": "******"}}, 400),
+        ("/connectors/http:c", {"url": f"http://{closed}/other?api_key=******"}, 400),
+        ("/configs", {"authentication": [{"backend": "http", "http": {"url": f"http://{closed}/?key=******"}}]}, 409),
     ]:
         status, problem = call(broker, "PUT", path, body)
-        assert status == 400 and "******" in problem["message"], (body, problem)
+        assert status == expected and "******" in problem["message"], (body, problem)
+
+
+def test_a_refused_mask_has_the_released_status(broker, closed):
+    broker.expect_log("config_refused")
+    http = {"url": f"http://{closed}/", "headers": {"authorization": "******"}}
+    jwt = {"mechanism": "jwt", "secret": "******"}
+    for method, path, body, expected in [
+        ("PUT", "/configs", {"authentication": [jwt]}, 409),
+        ("PUT", "/configs", {"connectors.http.c": http}, 409),
+        ("PUT", "/configs", {"listeners.ssl.a.ssl_options.keyfile": "******"}, 409),
+        ("PUT", "/configs", {"authentication": [{"backend": "http", "http": http}]}, 400),
+        ("POST", "/authentication", jwt, 400),
+        ("POST", "/connectors", {"type": "http", "name": "c"} | http, 400),
+        ("POST", "/connectors_probe", {"type": "http", "name": "c"} | http, 400),
+    ]:
+        status, problem = call(broker, method, path, body)
+        assert status == expected and "******" in problem["message"], (body, problem)
 
 
 def test_no_error_repeats_a_misplaced_secret(broker, closed):

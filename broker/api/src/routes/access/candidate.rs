@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use utoipa::ToSchema;
 
 use super::{Entries, List, shape};
-use crate::request::{Audited, Body, Problem, run_blocking};
+use crate::request::{Audited, Body, ErrorCode, Problem, run_blocking};
 use crate::routes::context::Context;
 use crate::routes::node::configs::guard;
 
@@ -106,7 +106,7 @@ pub(super) async fn load(
 ) -> Result<AccessChain, Problem> {
     let mut change = ConfigChange::default();
     for (key, value) in values {
-        guard::check(context, &key, &value)?;
+        guard::check(context, &key, &value, ErrorCode::BadRequest)?;
         let text = (!value.is_null()).then(|| value.to_string());
         change.values.insert(key, text);
     }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use utoipa::ToSchema;
 
 pub(crate) use self::paths::routes;
-use crate::request::{AuditNames, Audited, Problem};
+use crate::request::{AuditNames, Audited, ErrorCode, Problem};
 use crate::routes::documents::Documents;
 use crate::routes::node::configs::guard;
 
@@ -204,7 +204,12 @@ impl Request {
     async fn probe(&self, settings: BridgeSettings) -> Result<(), Problem> {
         let (id, role, catalog) = (settings.id()?, self.role, self.integration().catalog());
         let document = settings.into_document(catalog.plan.written(role, &id))?;
-        guard::check(&self.documents.context, &role.key(&id), &document)?;
+        guard::check(
+            &self.documents.context,
+            &role.key(&id),
+            &document,
+            ErrorCode::BadRequest,
+        )?;
         // Validation reads certificates and secrets from files.
         let compiled =
             tokio::task::spawn_blocking(move || catalog.plan.probe(role, &id, &document));

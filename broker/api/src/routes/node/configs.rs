@@ -159,7 +159,12 @@ pub(crate) async fn commit(
     for (key, text) in &change.values {
         let value = text.as_deref().map(serde_json::from_str).transpose();
         let value = value.map_err(|_| Problem::bad_request(format!("`{key}` is not JSON")))?;
-        guard::check(context, key, &value.unwrap_or_default())?;
+        guard::check(
+            context,
+            key,
+            &value.unwrap_or_default(),
+            ErrorCode::UpdateFailed,
+        )?;
         let name = Changes::key(key).unwrap_or_default();
         if cluster::is_node_only()
             && text.is_some()

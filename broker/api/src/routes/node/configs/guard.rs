@@ -40,16 +40,15 @@ struct Leaf {
 
 /// Refuses the new `value` of `key` if the caller lacks the privilege for a file or a stored secret in it.
 ///
-/// It also refuses a masked value, which would overwrite the secret.
-pub(crate) fn check(context: &Context, key: &str, value: &Value) -> Result<(), Problem> {
+/// It also refuses a masked value, which would overwrite the secret, with `invalid`: the route's code for an invalid value.
+pub(crate) fn check(
+    context: &Context,
+    key: &str,
+    value: &Value,
+    invalid: ErrorCode,
+) -> Result<(), Problem> {
     let (scopes, config) = (context.caller.scopes, context.broker.config());
     let key = Changes::key(key).unwrap_or_default();
-    if let Some(leaf) = leaves(&key, value).iter().find(|it| is_masked(&it.text)) {
-        return Err(Problem::bad_request(format!(
-            "`{}`: `{REDACTED}` stands for a hidden secret; give the secret itself",
-            leaf.path()
-        )));
-    }
     let refusal = if scopes.is_unrestricted() {
         None
     } else if scopes.contains(Scope::System) {
@@ -64,9 +63,25 @@ pub(crate) fn check(context: &Context, key: &str, value: &Value) -> Result<(), P
         new_file_refusal(&key, &former, value)
             .or_else(|| redirected_secret_refusal(&config, &key, value))
     };
-    refusal.map_or(Ok(()), |why| {
-        Err(Problem::new(ErrorCode::ApiKeyNotAllow, why))
-    })
+    if let Some(why) = refusal {
+        return Err(Problem::new(ErrorCode::ApiKeyNotAllow, why));
+    }
+    let Some(leaf) = leaves(&key, value)
+        .into_iter()
+        .find(|it| is_masked(&it.text))
+    else {
+        return Ok(());
+    };
+    // The released status for a header of a backend is 400 on every route.
+    let is_header = leaf.parent.ends_with(".http.headers");
+    let code = if is_header {
+        ErrorCode::BadRequest
+    } else {
+        invalid
+    };
+    let path = leaf.path();
+    let why = format!("`{path}`: `{REDACTED}` stands for a hidden secret; give the secret itself");
+    Err(Problem::new(code, why))
 }
 
 /// Replaces each `******` in `edited` by the secret in `former`, unless that would send it to another server.
