@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use crate::attachment::{ENTRY, FILE};
 use crate::encode::END;
-use crate::header::{RECORDS_ONLY, checksum, families, take};
+use crate::header::{RECORDS_ONLY, families, take};
 use crate::limits::FRAME_BYTES_MAX;
 use crate::{ARCHIVE, Attachment, HEADER_BYTES, Header};
 
@@ -115,7 +115,6 @@ pub struct Decoder {
     records: [u64; Family::ALL.len()],
     /// The previous record's index in [`crate::FAMILIES`] and its key.
     last: Option<(usize, Vec<u8>)>,
-    prefix: [u8; 4],
 }
 
 impl Decoder {
@@ -132,7 +131,6 @@ impl Decoder {
             frame: 0,
             records: [0; Family::ALL.len()],
             last: None,
-            prefix: [0; 4],
         };
         Ok((decoder, header))
     }
@@ -145,7 +143,7 @@ impl Decoder {
     /// [`ArchiveError::Length`].
     pub fn length(&mut self, prefix: [u8; 4]) -> Result<usize, ArchiveError> {
         self.frame += 1;
-        self.prefix = prefix;
+        self.update(&prefix);
         let length = u32::from_be_bytes(prefix);
         let invalid = ArchiveError::Length {
             frame: self.frame,
@@ -166,15 +164,37 @@ impl Decoder {
     ///
     /// [`ArchiveError`].
     pub fn frame<'a>(&mut self, bytes: &'a [u8]) -> Result<Item<'a>, ArchiveError> {
-        let frame = self.frame;
         let (content, stored) = bytes
             .split_last_chunk::<4>()
             .ok_or(ArchiveError::Truncated)?;
-        let found = checksum(crc32c::crc32c_append(self.checksum, &self.prefix), bytes);
-        if *stored != found.to_be_bytes() {
+        self.update(content);
+        self.item(content, *stored)
+    }
+
+    /// Adds the next part of a frame's content to the checksum, for [`Self::skip_frame`].
+    pub fn update(&mut self, part: &[u8]) {
+        self.checksum = crc32c::crc32c_append(self.checksum, part);
+    }
+
+    /// In place of [`Self::frame`], ends a frame whose content went through [`Self::update`]. `head` is the start of the
+    /// content, and includes the key. Everything is validated except the encoding of the value.
+    ///
+    /// # Errors
+    ///
+    /// [`ArchiveError`].
+    pub fn skip_frame(&mut self, head: &[u8], checksum: [u8; 4]) -> Result<(), ArchiveError> {
+        match self.item(head, checksum) {
+            // The value is cut off.
+            Ok(_) | Err(ArchiveError::Damaged { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn item<'a>(&mut self, content: &'a [u8], checksum: [u8; 4]) -> Result<Item<'a>, ArchiveError> {
+        let frame = self.frame;
+        if checksum != self.checksum.to_be_bytes() {
             return Err(ArchiveError::Checksum { frame });
         }
-        self.checksum = found;
         let ([tag], rest) = take::<1>(content)?;
         if tag == END {
             return self.end(rest).map(|()| Item::End);

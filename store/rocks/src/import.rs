@@ -206,14 +206,16 @@ fn import_all(
     Ok(imported)
 }
 
-/// Verifies an archive's integrity. Does not check for conflicts with any store.
+/// Verifies an archive's integrity in bounded memory. Does not check for conflicts with any store.
+///
+/// Call it before an import, which reads as many bytes into memory as a damaged frame claims.
 ///
 /// # Errors
 ///
 /// [`ImportError::Archive`], and [`ImportError::File`] if it can't be read.
 pub fn verify(archive: &mut dyn Read) -> Result<(), ImportError> {
     let (mut archive, _) = Archive::open(archive)?;
-    while archive.frame()? != Item::End {}
+    while archive.verify_frame()? {}
     archive.finish()
 }
 

@@ -1,14 +1,14 @@
 //! `skein data import --data-dir FOLDER --from FILE`.
 
 use std::fs::{self, File};
-use std::io::{BufReader, Write};
+use std::io::{BufReader, Seek as _, Write};
 use std::path::Path;
 
 use broker_config::{CHANGES_FILE, Changes};
 use serde_json::json;
 use store_archive::FAMILIES;
 use store_model::Family;
-use store_rocks::{Existing, Options, RestoredState, import, restore};
+use store_rocks::{Existing, Options, RestoredState, import, restore, verify};
 
 use super::{CliError, records_json, write_records};
 use crate::{DataFolder, Outcome};
@@ -20,8 +20,7 @@ pub(super) fn data_import(
     replace: bool,
     out: &mut dyn Write,
 ) -> Result<Outcome, CliError> {
-    let file = File::open(from).map_err(|error| CliError::file("open", from, &error))?;
-    let mut archive = BufReader::with_capacity(1 << 20, file);
+    let mut archive = open_verified(from)?;
     let existing = if replace {
         Existing::Replace
     } else {
@@ -94,4 +93,17 @@ fn settings(folder: &DataFolder) -> Changes {
     let text = folder.root().and_then(read);
     text.and_then(|text| Changes::parse(&text))
         .unwrap_or_default()
+}
+
+/// Opens the archive, and verifies it unless it is a pipe, which can be read only once.
+fn open_verified(from: &Path) -> Result<BufReader<File>, CliError> {
+    let file = File::open(from).map_err(|error| CliError::file("open", from, &error))?;
+    let mut archive = BufReader::with_capacity(1 << 20, file);
+    if from.is_file() {
+        verify(&mut archive).map_err(|error| CliError::with_sources(&error))?;
+        archive
+            .rewind()
+            .map_err(|error| CliError::file("read", from, &error))?;
+    }
+    Ok(archive)
 }

@@ -346,7 +346,13 @@ pub fn restore_scheduled_archive(
         &[CHANGES_FILE, HISTORY_FILE]
     };
     let options = Options::default();
-    let restored = store_rocks::restore(data_dir, options, &mut archive, existing, withheld);
+    let restored = store_rocks::verify(&mut archive).and_then(|()| {
+        let verb = "read the archive";
+        archive
+            .rewind()
+            .map_err(|error| ImportError::File { verb, error })?;
+        store_rocks::restore(data_dir, options, &mut archive, existing, withheld)
+    });
     let restored = restored.and_then(|(imported, state)| {
         if let Some(settings) = state.withheld.get(CHANGES_FILE) {
             merge(settings).map_err(ImportError::State)?;
