@@ -3,12 +3,13 @@
 use core::pin::pin;
 use core::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use broker_control::Control;
+use broker_integration::Integration;
 use shard_runtime::{EndError, StopSignal};
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{sleep, timeout};
-use tracing::info;
+use tracing::{error, info};
 
 use crate::service;
 use crate::signals::Signals;
@@ -18,6 +19,12 @@ const GRACE_MARGIN: Duration = Duration::from_secs(2);
 
 /// Time that halted shards and the store get before the process exits.
 const HALT_TIME: Duration = Duration::from_secs(1);
+
+/// Time that [`prepare_shutdown`] gets after a disk failure, when it may wait for writes that never complete.
+const FAILED_PREPARE_TIME: Duration = Duration::from_secs(1);
+
+/// Time in which probes and pending API requests are still answered, before the exit after a disk failure.
+const API_DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// Interval at which to check whether all clients have disconnected.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -59,6 +66,25 @@ impl Shutdown<'_> {
         }
     }
 
+    /// Shuts down, and returns the error to exit with. After a failed fsync the kernel may have dropped the pages, so
+    /// only the recovery at the next start brings memory and disk into agreement.
+    pub(crate) async fn after_disk_failure(
+        self,
+        control: &Control,
+        integration: &Integration,
+        cause: &str,
+    ) -> anyhow::Error {
+        error!(
+            code = "disk_failed",
+            cause, "Skein is exiting after a disk error, so that its supervisor restarts it"
+        );
+        _ = timeout(FAILED_PREPARE_TIME, prepare_shutdown(control, integration)).await;
+        // The disk error is the one to report.
+        _ = self.execute(control).await;
+        sleep(API_DRAIN_TIME).await;
+        anyhow!("{cause}; check the disk, and start the broker again")
+    }
+
     /// Stops the shards gracefully, or at once when they stall or a second signal comes.
     async fn stop_shards(self) -> anyhow::Result<()> {
         self.stop.stop();
@@ -81,6 +107,14 @@ impl Shutdown<'_> {
         _ = timeout(HALT_TIME, self.ended).await;
         bail!(reason)
     }
+}
+
+/// Reports the shutdown, and completes the work that needs running shards.
+pub(crate) async fn prepare_shutdown(control: &Control, integration: &Integration) {
+    service::stopping();
+    control.set_ready(false);
+    control.hand_over().await;
+    tokio::join!(integration.stop(), control.flush_discard_log());
 }
 
 /// Returns once the shards have made no progress for longer than `grace`. Until then, it extends the service manager's timeout.

@@ -140,8 +140,12 @@ impl Database {
 }
 
 /// Classifies a write error by its text, which is all that the C API exposes.
+pub(crate) fn is_out_of_space(text: &str) -> bool {
+    text.contains("No space left on device")
+}
+
 fn disk_error(text: String) -> DiskError {
-    if text.contains("No space left on device") {
+    if is_out_of_space(&text) {
         return DiskError::Full(text);
     }
     DiskError::Failed(text)

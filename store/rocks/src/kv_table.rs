@@ -9,16 +9,17 @@ use std::fs::{self, File, Permissions, TryLockError};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBRecoveryMode, Direction, IteratorMode,
-    Options, WriteBatch, WriteOptions,
+    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBRecoveryMode, Direction, ErrorKind,
+    IteratorMode, Options, WriteBatch, WriteOptions,
 };
 use store_model::Visit;
 use thiserror::Error;
 
 pub(crate) use self::backup::Loader;
+use crate::disk::is_out_of_space;
 use crate::{families, open_files, wal};
 
 /// Size of one memtable. Full: it is flushed while the next one fills.
@@ -43,6 +44,7 @@ pub struct KvTable {
     // Declared first, so that it closes before the lock is released.
     rocks: Arc<DB>,
     folder: PathBuf,
+    failure: OnceLock<KvTableError>,
     _lock: File,
 }
 
@@ -80,6 +82,7 @@ impl KvTable {
         let table = Self {
             rocks: Arc::new(rocks?),
             folder: folder.into(),
+            failure: OnceLock::new(),
             _lock: lock,
         };
         table
@@ -133,7 +136,21 @@ impl KvTable {
         let mut options = WriteOptions::default();
         options.set_sync(true);
         let written = self.rocks.write_opt(batch, &options);
-        written.map_err(|error| self.failed(error))
+        written.map_err(|error| {
+            let is_io = error.kind() == ErrorKind::IOError;
+            let error = self.failed(error);
+            if is_io && !is_out_of_space(&error.reason) {
+                self.failure.get_or_init(|| error.clone());
+            }
+            error
+        })
+    }
+
+    /// The I/O error after which the table takes no writes until it is reopened. A full disk does not count, because
+    /// writes resume by themselves. Nor does corruption, which reopening does not repair.
+    #[must_use]
+    pub fn failure(&self) -> Option<&KvTableError> {
+        self.failure.get()
     }
 
     fn failed(&self, error: rocksdb::Error) -> KvTableError {

@@ -1,14 +1,15 @@
-"""A disk that is slow or breaks: nothing is acknowledged that is not on it, and what needs no disk goes on."""
+"""A disk that is slow or breaks: nothing is acknowledged that is not on it, and a broker that cannot write exits."""
 
-import json
 import time
-import urllib.error
+from contextlib import suppress
 
 import pytest
 
 import wire
-from bridges import ok
+from bridges import call, ok
 from broker import until
+from raw import Closed
+from replicated import collect, form, store_session, wait_until_replicated
 from streams import declare
 from test_persistence import again
 from test_session import kept
@@ -18,9 +19,11 @@ pytestmark = pytest.mark.skein
 WAIT_MAX = "5s"
 
 
-def syncs(broker, fault):
-    """From its next start on the broker's syncs meet `fault`, as strace calls it."""
+def syncs(broker, fault, database=None):
+    """From its next start on the broker's syncs meet `fault`, as strace calls it: all, or those of the logs of `database`."""
     tracer = ["strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", "signal=none"]
+    if database:
+        tracer += [f"--trace-path={broker.folder}/data/{database}/{number:06}.log" for number in range(200)]
     broker.command = lambda: [*tracer, "-e", f"inject=fdatasync:{fault}", *type(broker).command(broker)]
 
 
@@ -61,41 +64,74 @@ def took(work) -> float:
     return time.monotonic() - begin
 
 
-def test_a_disk_that_breaks(broker):
-    """What was acknowledged before is there after the next start. Behind the first failure nothing is acknowledged."""
-    client = broker.client("s", **kept(wire.V5))
-    client.subscribe(("a", 1))
-    client.disconnect()
-    syncs(broker, "error=EIO:when=70+")
-    again(broker, False, {"store.wait_max": WAIT_MAX})
-    broker.expect_log("store has failed")
-    broker.expect_log("not stored")
-    publisher, acknowledged = broker.client("p"), 0
-    while True:
-        publisher.send(wire.publish("a", b"%d" % acknowledged, 1, publisher.next_id()))
-        answer = publisher.recv()
-        if (answer.kind, answer.code) != (wire.PUBACK, 0):
-            break
-        acknowledged += 1
-        assert acknowledged < 200, "the disk does not break"
-    until(lambda: broker.metrics()['skein_store_state{state="failed"}'] == 1, "the store has failed")
-    # The outcome of the write that failed is unknown. A later publish is refused before it is routed.
-    assert (answer.kind, answer.code) == (wire.DISCONNECT, 0x97)
-    assert broker.client("p").publish("a", "refused", 1).code == 0x97
-    for key in ("", None):
-        with pytest.raises(urllib.error.HTTPError) as refusal:
-            broker.ask("GET", "/status?format=json", key=key)
-        status = json.load(refusal.value)
-        assert (refusal.value.code, status["ready"], status["store"]) == (503, False, "failed")
-    # Who needs no disk goes on.
-    listener = broker.client("l")
-    listener.subscribe(("live", 1))
-    assert broker.client("o").publish("live", "x", 1).code == 0
-    assert listener.message().payload == b"x"
+def publish_until_disconnected(broker):
+    """The payloads that were acknowledged."""
+    publisher, acknowledged = broker.client("p"), []
+    with suppress(Closed, ConnectionError):
+        for number in range(2000):
+            publisher.send(wire.publish("a", b"%d" % number, 1, publisher.next_id()))
+            answer = publisher.recv(30)
+            if (answer.kind, answer.code) != (wire.PUBACK, 0):
+                break
+            acknowledged.append(str(number))
+    assert 0 < len(acknowledged) < 2000
+    return acknowledged
+
+
+def expect_exit(broker, cause):
+    """Waits for the exit after a disk error. The next start has a sound disk."""
+    broker.expect_log("store_failed|disk_failed|shard_halted")
+    assert broker.process.wait(30) == 1
+    assert "Input/output error" in broker.log() and f"skein: {cause} has failed" in broker.log()
     del broker.command
-    again(broker, True)
-    client = broker.client("s", **kept(wire.V5))
-    assert client.payloads(acknowledged) == [str(number).encode() for number in range(acknowledged)]
+
+
+def test_a_failed_fsync_ends_the_broker_and_loses_nothing_acknowledged(broker):
+    store_session(broker, "s", ("a", 1))
+    syncs(broker, "error=EIO:when=70", "store/records")
+    # Neither timeout may be what ends the publisher's wait.
+    again(broker, False, {"store.wait_max": "10m", "shutdown.grace_period": "10m"})
+    acknowledged = publish_until_disconnected(broker)
+    expect_exit(broker, "the store")
+    broker.start()
+    assert collect(broker, "s", len(acknowledged)) == acknowledged
+    assert broker.client("p").publish("a", "later", 1).code == 0
+
+
+def test_a_node_with_a_failed_fsync_is_failed_over_and_returns(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle, shards=(1, 1, 1))
+    store_session(nodes[0], "s", ("a", 1))
+    syncs(nodes[2], "error=EIO:when=400", "store/records")
+    again(nodes[2], False)
+    acknowledged = publish_until_disconnected(nodes[2])
+    expect_exit(nodes[2], "the store")
+    assert collect(nodes[0], "s", len(acknowledged)) == acknowledged
+    nodes[2].start()
+    wait_until_replicated(nodes)
+
+
+def ban(broker, who):
+    return call(broker, "POST", "/banned", {"as": "clientid", "who": who})[0] == 200
+
+
+def test_a_failed_fsync_of_the_built_in_database_ends_the_broker(broker):
+    syncs(broker, "error=EIO:when=5", "bans")
+    again(broker, False)
+    banned = 0
+    with suppress(OSError):
+        while banned < 200 and ban(broker, str(banned)):
+            banned += 1
+    expect_exit(broker, "the built-in database")
+    broker.start()
+    assert banned and {it["who"] for it in ok(broker, "GET", "/banned?limit=200")["data"]} >= set(map(str, range(banned)))
+    assert ban(broker, "later")
+
+
+def test_the_built_in_database_resumes_after_a_full_disk(broker):
+    syncs(broker, "error=ENOSPC:when=5", "bans")
+    again(broker, False)
+    assert not all(ban(broker, str(number)) for number in range(200))
+    until(lambda: ban(broker, "later"), "writes resume", 40)
 
 
 def test_a_full_store_answers_a_returning_session(small_disk, start):

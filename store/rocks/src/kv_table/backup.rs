@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{DB, IteratorMode, WriteBatch, WriteOptions};
@@ -70,6 +70,7 @@ impl KvTable {
         Ok(Self {
             rocks: Arc::new(rocks.map_err(|error| failed(error.into_string()))?),
             folder: folder.into(),
+            failure: OnceLock::new(),
             _lock: lock,
         })
     }

@@ -16,7 +16,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use cluster_link::link::Change;
 use store_model::{LwwTimestamp, UnixMillis, Visit};
-use store_rocks::{Entry, KvTable};
+use store_rocks::{Entry, KvTable, KvTableError};
 use tokio::sync::watch;
 use wire_message::Seed;
 
@@ -104,6 +104,11 @@ impl LwwMap {
     /// Whether the table comes from a backup, and [`Self::finish_restore`] has not been called yet.
     pub(crate) fn is_restored(&self) -> bool {
         self.table.is_restored()
+    }
+
+    /// See [`KvTable::failure`].
+    pub(crate) fn failure(&self) -> Option<&KvTableError> {
+        self.table.failure()
     }
 
     /// Marks the restore from a backup as complete.
