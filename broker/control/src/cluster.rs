@@ -10,6 +10,7 @@ mod acceptor;
 mod departure;
 mod dial;
 mod evacuation;
+mod first_copy;
 #[cfg(test)]
 mod golden_tests;
 mod gossip;

@@ -8,8 +8,14 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use broker_config::Config;
 use broker_control::Control;
 use sd_notify::NotifyState;
-use tokio::time::interval;
+use tokio::time::{interval, sleep};
 use tracing::{info, warn};
+
+/// The pause between two reports of a joining node.
+const JOIN_REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Time that the service manager is asked to wait after a joining node has made progress.
+const JOIN_MARGIN: Duration = Duration::from_mins(5);
 
 /// Reports readiness, with a `status` for `systemctl status`.
 pub(crate) fn ready(status: &str) {
@@ -38,11 +44,31 @@ pub(crate) fn extend_timeout(time: Duration) {
 
 /// Reports readiness as soon as clients are admitted, then feeds the watchdog.
 pub(crate) async fn become_ready(config: &Config, control: &Control) -> ! {
-    crate::cluster::until_joined(config, control).await;
+    tokio::select! {
+        () = crate::cluster::until_joined(config, control) => {}
+        never = report_join_progress(control) => never,
+    }
     control.set_ready(true);
     info!(code = "broker_ready", "Skein is ready");
     ready("Serving clients");
     feed_watchdog(control).await
+}
+
+/// Shows the progress of a joining node in `systemctl status`, and extends the start timeout while there is any.
+async fn report_join_progress(control: &Control) -> ! {
+    let mut reported = String::new();
+    loop {
+        sleep(JOIN_REPORT_INTERVAL).await;
+        if let Some(progress) = control
+            .broker()
+            .join_progress()
+            .filter(|it| *it != reported)
+        {
+            send(&[NotifyState::Status(&progress)]);
+            extend_timeout(JOIN_MARGIN);
+            reported = progress;
+        }
+    }
 }
 
 /// Sends four watchdog keep-alives per timeout while all shards respond, so that a stuck shard

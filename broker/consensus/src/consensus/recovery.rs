@@ -127,12 +127,21 @@ impl Consensus {
             **node == settings.node || peers.iter().any(|it| it.is_up && it.node == **node)
         };
         let up = voters.iter().filter(is_up);
-        let is_first = 2 * up.clone().count() <= voters.len() && up.min() == Some(&settings.node);
+        let is_first =
+            2 * up.clone().count() <= voters.len() && up.clone().min() == Some(&settings.node);
         // An evacuated third node has no vote, but still has its replicas.
         let map = self.applied()?.state.partitions.clone()?.map;
         let is_pair = voters.len() == 2 && map.partitions().all(|(_, it)| it.replicas.len() <= 2);
         let default = is_pair.then_some(TWO_VOTERS_DELAY);
-        settings.map?.recover_after.or(default).filter(|_| is_first)
+        // Nodes that are still joining have neither sessions nor all users to continue with.
+        let has_data = up
+            .filter_map(|it| NodeId::parse(it))
+            .any(|id| map.registrations().any(|it| it.member.node == id));
+        settings
+            .map?
+            .recover_after
+            .or(default)
+            .filter(|_| is_first && has_data)
     }
 }
 

@@ -89,6 +89,12 @@ impl DynamicAccess {
         Ok([users.map()?, bans.map()?, rules.map()?])
     }
 
+    /// The number of changes that each of [`Self::maps`] has taken: on a new node, its records. Never waits for the disk.
+    pub(crate) fn record_counts(&self) -> [u64; 3] {
+        let count = |map: &LwwMap| map.positions().borrow().1;
+        self.maps().map_or([0; 3], |maps| maps.map(count))
+    }
+
     /// Merges another node's changes into the map with index `kind`. Returns whether the shards need a new policy.
     pub(crate) fn merge(&self, kind: usize, remote: RemoteChanges) -> io::Result<bool> {
         match kind {

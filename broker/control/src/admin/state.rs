@@ -16,7 +16,7 @@ use wire_message::ShardId;
 use super::configuration::Configuration;
 use super::log_level::LogLevels;
 use super::reload::ReloadRequest;
-use crate::access::{AuthCounters, Denials};
+use crate::access::{AuthCounters, Denials, LwwMap};
 use crate::backup::{Archive, ArchiveError, Archives, Checkpoint, CheckpointError, Checkpoints};
 use crate::clock::wall_time;
 use crate::cluster::Cluster;
@@ -173,9 +173,11 @@ impl Shared {
         let (code, message) = if self.has_store_failed() {
             (
                 "store_failed",
-                "The store has failed. Check the disk and the log, then restart the broker."
+                "The store has failed, and the broker is exiting. Check the disk and the log."
                     .to_owned(),
             )
+        } else if let Some(progress) = self.join_progress() {
+            ("joining", progress)
         } else if let Some(unready) = cluster.and_then(Cluster::unready) {
             (unready.name(), unready.to_string())
         } else if !self.is_ready() {
@@ -186,6 +188,27 @@ impl Shared {
             return None;
         };
         Some(NotReady { code, message })
+    }
+
+    /// What has arrived so far, while this node waits for the cluster's built-in database.
+    pub(crate) fn join_progress(&self) -> Option<String> {
+        let dynamic = &self.access.dynamic;
+        self.cluster.get()?.awaits_database(&dynamic.gate).then(|| {
+            let [users, bans, rules] = dynamic.record_counts();
+            format!(
+                "The node is waiting for the cluster's access data. Copied so far: {users} users, {rules} ACL rule lists, {bans} bans."
+            )
+        })
+    }
+
+    /// The failure of the store or the built-in database that only a restart ends.
+    pub(crate) fn disk_failure(&self) -> Option<String> {
+        if self.has_store_failed() {
+            return Some("the store has failed".to_owned());
+        }
+        let mut maps = self.access.dynamic.maps().ok()?.into_iter();
+        let error = maps.find_map(LwwMap::failure)?;
+        Some(format!("the built-in database has failed: {error}"))
     }
 
     pub(crate) fn has_store_failed(&self) -> bool {

@@ -15,6 +15,7 @@ use tokio::time::timeout_at;
 use tracing::error;
 
 use self::follower::MapFollower;
+use super::first_copy::awaits_database;
 use super::imports::Imports;
 use super::nodes::Nodes;
 use super::{ClusterError, ClusterStart, readiness};
@@ -105,7 +106,10 @@ impl Partitions {
                 proposals,
             };
             let is_member = !nodes.has_left() || consensus.overview().voters == [own.to_string()];
-            if is_member && current.is_none_or(|it| self.follower.check(&it.map, &nodes).is_ok()) {
+            if is_member
+                && !awaits_database(&nodes, &consensus, &gate)
+                && current.is_none_or(|it| self.follower.check(&it.map, &nodes).is_ok())
+            {
                 consensus.report(report);
             }
             _ = timeout_at(next_tick(HEARTBEAT_INTERVAL), nodes.report_now.notified()).await;

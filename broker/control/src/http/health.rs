@@ -13,9 +13,11 @@ pub(crate) fn routes(broker: BrokerHandle) -> Router {
         .with_state(broker)
 }
 
-/// Fails only if a shard is stuck, so that a node is not restarted while it is drained.
+/// Fails only if a shard is stuck or the disk has failed, so that a node is not restarted while it is drained.
 async fn live(broker: BrokerHandle) -> (StatusCode, &'static str) {
-    if broker.are_shards_responsive().await {
+    if broker.has_disk_failed() {
+        (StatusCode::SERVICE_UNAVAILABLE, "the disk has failed\n")
+    } else if broker.are_shards_responsive().await {
         (StatusCode::OK, "live\n")
     } else {
         (
@@ -28,7 +30,9 @@ async fn live(broker: BrokerHandle) -> (StatusCode, &'static str) {
 /// Missing copies do not fail the check, or the loss of one node would take all out of the load balancer.
 async fn ready(broker: BrokerHandle) -> (StatusCode, &'static str) {
     let partitions = broker.cluster().and_then(|it| it.partitions);
-    if !broker.is_ready() {
+    if broker.join_progress().is_some() {
+        (StatusCode::SERVICE_UNAVAILABLE, "not ready, joining\n")
+    } else if !broker.is_ready() {
         (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")
     } else if partitions.is_some_and(|it| it.under_replicated > 0) {
         (StatusCode::OK, "ready, under-replicated\n")

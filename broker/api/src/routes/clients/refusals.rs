@@ -106,6 +106,13 @@ pub(super) async fn recent(
         is_same
     });
     all.sort_by_key(|view| Reverse(view.last));
+    if let Some(progress) = broker.join_progress() {
+        for view in &mut all {
+            if view.reason == Some(wire_mqtt::ReasonCode::ServerUnavailable) {
+                view.detail = progress.as_str().into();
+            }
+        }
+    }
     let node = broker.node().name;
     let rows = all.into_iter().map(|view| Refusal {
         node: node.clone(),

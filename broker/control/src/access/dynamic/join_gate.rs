@@ -1,7 +1,7 @@
 //! Keeps clients out of a new node until it has the cluster's access settings.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use cluster_link::NodeId;
 use shard_engine::{
@@ -9,46 +9,71 @@ use shard_engine::{
 };
 use store_model::UnixMillis;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use wire_mqtt::ReasonCode;
+
+use crate::sync::locked;
 
 /// Closed while a new node waits for the cluster's access settings. Clones share their state; the default is open.
 #[derive(Clone, Debug, Default)]
 pub struct JoinGate {
-    /// While it is closed: the nodes whose users, bans and rules have arrived in full.
-    sources: watch::Sender<Option<BTreeSet<NodeId>>>,
+    is_closed: watch::Sender<bool>,
+    progress: Arc<Mutex<Progress>>,
+}
+
+/// What has arrived from other nodes since the start.
+#[derive(Debug, Default)]
+struct Progress {
+    /// The nodes whose users, bans and rules have arrived in full.
+    sources: BTreeSet<NodeId>,
+    /// When new records last arrived before there was any such node.
+    copied_at: Option<Instant>,
 }
 
 impl JoinGate {
     /// A gate that [`crate::Control::until_joined`] opens.
     #[must_use]
     pub fn closed() -> Self {
-        let sources = watch::Sender::new(Some(BTreeSet::new()));
-        Self { sources }
+        Self {
+            is_closed: watch::Sender::new(true),
+            progress: Arc::default(),
+        }
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.sources.borrow().is_some()
+        *self.is_closed.borrow()
     }
 
     pub(crate) fn open(&self) {
-        self.sources.send_replace(None);
+        self.is_closed.send_replace(false);
     }
 
     pub(crate) async fn until_open(&self) {
         // Cannot fail: `self` owns the sender.
-        _ = self.sources.subscribe().wait_for(Option::is_none).await;
+        _ = self.is_closed.subscribe().wait_for(|it| !it).await;
     }
 
     /// Records that the users, bans and rules of `node` have arrived.
     pub(crate) fn add_source(&self, node: NodeId) {
-        self.sources
-            .send_if_modified(|sources| sources.as_mut().is_some_and(|it| it.insert(node)));
+        locked(&self.progress).sources.insert(node);
     }
 
-    /// The IDs of the nodes whose data has arrived.
-    pub(crate) fn sources(&self) -> Vec<String> {
-        let sources = self.sources.borrow();
-        sources.iter().flatten().map(ToString::to_string).collect()
+    /// The nodes whose data has arrived.
+    pub(crate) fn sources(&self) -> BTreeSet<NodeId> {
+        locked(&self.progress).sources.clone()
+    }
+
+    /// Records that another node has sent new records.
+    pub(crate) fn note_progress(&self) {
+        let mut progress = locked(&self.progress);
+        if progress.sources.is_empty() {
+            progress.copied_at = Some(Instant::now());
+        }
+    }
+
+    /// When the first copy last made progress.
+    pub(crate) fn copied_at(&self) -> Option<Instant> {
+        locked(&self.progress).copied_at
     }
 
     /// Returns `rest` if the gate is open, and otherwise a policy that refuses every connection.

@@ -9,15 +9,20 @@ use broker_consensus::{Consensus, State, read_backup};
 use jiff::Timestamp;
 use store_rocks::CLUSTER_STATE;
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::history::{read_changes, values_of};
 use super::{Attempt, Configuration};
+use crate::access::JoinGate;
 use crate::admin::state::Shared;
+use crate::cluster::Cluster;
 
 /// The pause between two checks whether the node has joined.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The pause between two log lines about the copy.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The state with which a node without a configuration log bootstraps a Raft group: that of a restored backup, or its
 /// values from standalone operation.
@@ -70,22 +75,64 @@ pub(crate) async fn until_joined(shared: &Shared, wait: Duration) {
     );
     let joined = async {
         loop {
-            let sources = gate.sources();
-            if !sources.is_empty() && cluster.consensus.has_joined(&sources).await {
+            let sources: Vec<_> = gate.sources().iter().map(ToString::to_string).collect();
+            if !sources.is_empty()
+                && cluster.consensus.has_joined(&sources).await
+                && !cluster.awaits_member(gate)
+            {
                 return;
             }
             sleep(POLL_INTERVAL).await;
         }
     };
-    if timeout(wait, joined).await.is_err() {
-        info!(
-            code = "cluster_wait_over",
-            "`cluster.join_wait` has passed; this node serves with the settings that it has"
-        );
+    tokio::select! {
+        () = joined => {}
+        () = until_wait_is_over(cluster, gate, wait) => {
+            info!(
+                code = "cluster_wait_over",
+                "`cluster.join_wait` has passed; this node serves with the settings that it has"
+            );
+        }
+        never = log_progress(shared, cluster) => never,
     }
     until_in_force(&shared.configuration, &cluster.consensus).await;
     gate.open();
     shared.access.apply_dynamic().await;
+}
+
+/// Returns after `wait` without progress, because all nodes of a new cluster wait for each other. There is no time limit
+/// for the copy from a cluster that already serves.
+async fn until_wait_is_over(cluster: &Cluster, gate: &JoinGate, wait: Duration) {
+    let mut since = Instant::now();
+    loop {
+        if cluster.awaits_member(gate) {
+            since = Instant::now();
+        } else if since.max(gate.copied_at().unwrap_or(since)).elapsed() >= wait {
+            return;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Periodically logs how much has been copied, and for how long nothing has arrived.
+async fn log_progress(shared: &Shared, cluster: &Cluster) -> ! {
+    let (dynamic, started) = (&shared.access.dynamic, Instant::now());
+    loop {
+        sleep(LOG_INTERVAL).await;
+        let copied_at = dynamic.gate.copied_at();
+        if copied_at.is_some() || cluster.awaits_member(&dynamic.gate) {
+            let [users, bans, rule_lists] = dynamic.record_counts();
+            let idle_s = copied_at.unwrap_or(started).elapsed().as_secs();
+            info!(
+                code = "cluster_copying",
+                users,
+                rule_lists,
+                bans,
+                idle_s,
+                "This node is copying the cluster's users, ACL rules and bans"
+            );
+        }
+    }
 }
 
 /// Waits until the node's present version is in force. There is no time limit: a version that fails may hold the ACL.

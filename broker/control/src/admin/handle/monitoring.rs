@@ -16,6 +16,16 @@ impl BrokerHandle {
         self.0.not_ready()
     }
 
+    pub(crate) fn has_disk_failed(&self) -> bool {
+        self.0.disk_failure().is_some()
+    }
+
+    /// The progress of a new node that waits for the cluster's users, ACL rules and bans.
+    #[must_use]
+    pub fn join_progress(&self) -> Option<String> {
+        self.0.join_progress()
+    }
+
     /// Counts acknowledged messages that `holder` removes without delivering them.
     pub fn discard(&self, reason: Discard, count: u64, holder: &str) {
         locked(&self.0.discards).record(reason, count, holder);
