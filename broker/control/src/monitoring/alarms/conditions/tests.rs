@@ -155,7 +155,7 @@ fn a_healthy_broker_has_no_bad_condition() {
 fn each_condition_changes_at_its_threshold() {
     use State::{Bad, Neutral};
     type Change = fn(&mut Sampled);
-    let cases: [(&str, State, Change); 20] = [
+    let cases: [(&str, State, Change); 21] = [
         ("high_cpu_usage", Bad, |now| now.machine.cpu_busy = 90),
         ("high_cpu_usage", Neutral, |now| now.machine.cpu_busy = 89),
         ("high_system_memory_usage", Bad, |now| {
