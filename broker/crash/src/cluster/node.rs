@@ -179,6 +179,18 @@ impl Node {
         self.status()["features"]["level"].as_u64()
     }
 
+    /// The highest feature level that it supports; `None` if it does not answer.
+    pub(super) fn max_feature_level(&self) -> Option<u64> {
+        let status = self.status();
+        let Some(features) = status.as_object()?.get("features") else {
+            // Level 1 only: 0.3.0 reports none.
+            return Some(1);
+        };
+        let name = format!("node{}", self.number);
+        let mut nodes = features["nodes"].as_array()?.iter();
+        nodes.find(|node| node["name"] == name)?["max_feature_level"].as_u64()
+    }
+
     /// Level 1 only: 0.3.0 lacks some keys.
     fn accepts(&self, (variable, value): (&str, &str)) -> bool {
         let mut command = Network::command(self.number);

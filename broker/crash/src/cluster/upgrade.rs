@@ -14,8 +14,8 @@ use super::{Cluster, ClusterSettings, FORM_TIMEOUT, in_folder};
 use crate::rng::Rng;
 use crate::timing;
 
-/// The highest feature level of the previous release.
-const OLD_LEVEL: u64 = 1;
+/// The highest feature level of this version.
+const NEW_LEVEL: u64 = 2;
 
 /// What happens to a node in one phase.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +25,7 @@ enum Step {
     Kill,
 }
 
-/// Nodes of both versions fail while the versions are mixed, and one more at the new level.
+/// Nodes of both versions fail while the versions are mixed, and one more when all are upgraded.
 const STEPS: [(Step, usize); 8] = [
     (Step::Upgrade, 0),
     (Step::RollBack, 0),
@@ -50,7 +50,11 @@ pub fn run_upgrade(
     in_folder(|folder| {
         let mut rng = Rng::new(seed);
         let mut cluster = Cluster::form(settings, folder, &mut rng)?;
-        for (number, (step, node)) in STEPS.into_iter().enumerate() {
+        let old_level = cluster.nodes[0].max_feature_level();
+        let old_level = old_level.ok_or("the previous release does not report its level")?;
+        // Without a new level, a node can go back even after all were upgraded.
+        let late_rollback = (old_level == NEW_LEVEL).then_some((Step::RollBack, 2));
+        for (number, (step, node)) in STEPS.into_iter().chain(late_rollback).enumerate() {
             let (kind, binary) = match step {
                 Step::Upgrade => (Kind::Restart, &settings.other),
                 Step::RollBack => (Kind::Restart, &settings.binary),
@@ -65,28 +69,32 @@ pub fn run_upgrade(
                 // The violations are reported even without it.
                 _ = fs::write(folder.join(format!("history{number}")), history);
             })?;
-            let level = check_level(&cluster, &settings.other)?;
+            let level = check_level(&cluster, &settings.other, old_level)?;
             report_progress(&format!("    {summary}; {level}"));
         }
         let errors: String = cluster.nodes.iter().map(Node::logged_errors).collect();
         if !errors.is_empty() {
             return Err(errors);
         }
-        report_progress("  the previous release returns, with the node's data and then without");
-        check_refusal(&mut cluster, settings)?;
+        if old_level < NEW_LEVEL {
+            report_progress(
+                "  the previous release returns, with the node's data and then without",
+            );
+            check_refusal(&mut cluster, settings, old_level)?;
+        }
         cluster.nodes.iter_mut().try_for_each(Node::stop)
     })
 }
 
-/// The level stays while any node is old, and rises when none is.
-fn check_level(cluster: &Cluster, new: &Path) -> Result<String, String> {
+/// The level stays while any node is old, and is this version's when none is.
+fn check_level(cluster: &Cluster, new: &Path, old_level: u64) -> Result<String, String> {
     let upgraded = || cluster.nodes.iter().filter(|node| node.binary == new);
     let level = Node::feature_level;
     if upgraded().count() == cluster.nodes.len() {
-        wait_until("the feature level rises", || {
-            upgraded().all(|node| level(node) > Some(OLD_LEVEL))
+        wait_until("all nodes use the level of this version", || {
+            upgraded().all(|node| level(node) == Some(NEW_LEVEL))
         })?;
-    } else if upgraded().any(|node| level(node) != Some(OLD_LEVEL)) {
+    } else if upgraded().any(|node| level(node) != Some(old_level)) {
         return Err("the feature level has changed while a node is old".to_owned());
     }
     let levels: Vec<_> = upgraded().filter_map(level).collect();
@@ -94,7 +102,11 @@ fn check_level(cluster: &Cluster, new: &Path) -> Result<String, String> {
 }
 
 /// An old node neither opens the upgraded data nor joins with an empty disk. It joins once it is upgraded.
-fn check_refusal(cluster: &mut Cluster, settings: &ClusterSettings) -> Result<(), String> {
+fn check_refusal(
+    cluster: &mut Cluster,
+    settings: &ClusterSettings,
+    old_level: u64,
+) -> Result<(), String> {
     let (node, others) = cluster.nodes.split_last_mut().ok_or("there is no node")?;
     node.stop()?;
     node.binary.clone_from(&settings.binary);
@@ -107,7 +119,7 @@ fn check_refusal(cluster: &mut Cluster, settings: &ClusterSettings) -> Result<()
     node.start()?;
     wait_until("the others refuse the old node, and stay ready", || {
         others.iter().all(|other| {
-            other.status()["features"]["refused"][0]["max_feature_level"] == OLD_LEVEL
+            other.status()["features"]["refused"][0]["max_feature_level"] == old_level
                 && other.logged_errors().contains("node_too_old")
                 && other.is_ready()
         })
