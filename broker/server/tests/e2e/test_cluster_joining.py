@@ -35,10 +35,15 @@ def copied(node):
 @pytest.fixture
 def copying(start, tmp_path, idle):
     """A node with users, and a new one whose slow disk keeps it copying them for far longer than `cluster.join_wait`."""
-    (old,) = form(start, tmp_path, idle, {"cluster.failover_timeout": LONG_FAILOVER_TIMEOUT}, AUTHENTICATION, shards=(1,))
+    (old,) = form(
+        start, tmp_path, idle, {"cluster.failover_timeout": LONG_FAILOVER_TIMEOUT}, AUTHENTICATION, shards=(1,)
+    )
     digest = hashlib.sha256(b"saltsecret").hexdigest()
     for first in range(0, USERS, 5000):
-        users = [{"user_id": f"u{number:05}", "password_hash": digest, "salt": "salt"} for number in range(first, first + 5000)]
+        users = [
+            {"user_id": f"u{number:05}", "password_hash": digest, "salt": "salt"}
+            for number in range(first, first + 5000)
+        ]
         ok(old, "POST", "/authentication/password_based:built_in_database/import_users", users)
     new = start({"node.name": "new"}, text=AUTHENTICATION)
     new.stop()

@@ -1,1 +1,0 @@
-import "../../assets/index-B6_xdkV2.js";
