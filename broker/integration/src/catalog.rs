@@ -91,6 +91,7 @@ impl Compiler {
         config: &Config,
         previous: &Catalog,
         origin: SchemaOrigin,
+        allowance: Option<&MemoryAllowance>,
     ) -> Result<Catalog, String> {
         let schemas = values(&config.schema_registry.schemas.0);
         let registry = if schemas == previous.schemas {
@@ -118,14 +119,14 @@ impl Compiler {
             extensions,
             registry,
         };
-        let (allowance, mut rules) = (MemoryAllowance::default(), Vec::new());
+        let mut rules = Vec::new();
         for (id, document) in &config.rule_engine.rules.0 {
             let known = previous.rule_documents.0.get(id);
             let is_unchanged = known.is_some_and(|it| Arc::ptr_eq(it, document));
             let rule = match previous.rules.get(id) {
                 Some(rule) if is_unchanged => Ok(Arc::clone(rule)),
                 other => allowance
-                    .check()
+                    .map_or(Ok(()), MemoryAllowance::check)
                     .map_err(|error| error.to_string())
                     .and_then(|()| self.rule(id, &document.value, &catalog, other)),
             };
@@ -281,7 +282,7 @@ mod tests {
             jq: Arc::new(JqPool::new(Duration::from_secs(1))),
             schemas: SchemaCompiler::default(),
         };
-        compiler.compile(&config, previous, SchemaOrigin::Change)
+        compiler.compile(&config, previous, SchemaOrigin::Change, None)
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use broker_config::Config;
 use broker_connectors::{Bridges, BufferFull};
-use broker_control::BrokerHandle;
+use broker_control::{BrokerHandle, MemoryAllowance};
 use broker_formats::{CompiledSchema, JqPool, SchemaCompiler, SchemaOrigin};
 use broker_plugins::Plugins;
 use shard_engine::{BufferTarget, Discard, RuleEffects, RuleSet};
@@ -79,7 +79,7 @@ impl Integration {
                 config.rule_engine.jq_function_default_timeout.0,
             )),
         };
-        let catalog = compiler.compile(config, &Catalog::default(), SchemaOrigin::Start)?;
+        let catalog = compiler.compile(config, &Catalog::default(), SchemaOrigin::Start, None)?;
         compiler.plugins.select(&catalog.extensions);
         let buffers = Arc::new(Buffers::default());
         Ok(Self(Arc::new_cyclic(|shared| {
@@ -158,13 +158,20 @@ impl Integration {
     /// # Errors
     ///
     /// The first error, with its key.
-    pub async fn prepare(&self, config: &Config) -> Result<Catalog, String> {
+    pub async fn prepare(
+        &self,
+        config: &Config,
+        allowance: Option<MemoryAllowance>,
+    ) -> Result<Catalog, String> {
         self.plugins().fetch_missing(config).await?;
         let (shared, config) = (Arc::clone(&self.0), config.clone());
         blocking(move || {
-            shared
-                .compiler
-                .compile(&config, &shared.catalog(), SchemaOrigin::Change)
+            shared.compiler.compile(
+                &config,
+                &shared.catalog(),
+                SchemaOrigin::Change,
+                allowance.as_ref(),
+            )
         })
         .await
     }

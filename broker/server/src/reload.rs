@@ -69,6 +69,8 @@ pub(crate) struct Reload {
     stored: Option<(String, Changes)>,
     /// The keys whose values this node had before it joined, and which differ from the cluster's.
     inherited: Vec<String>,
+    /// Whether the current request may be refused for lack of memory.
+    is_budgeted: bool,
 }
 
 /// Whether to reread the user, ACL, ban and API key files.
@@ -109,6 +111,7 @@ impl Reload {
             shared: None,
             stored: None,
             inherited: Vec::new(),
+            is_budgeted: true,
         }
     }
 
@@ -183,6 +186,19 @@ impl Reload {
         Ok((config, report))
     }
 
+    /// The memory that one step of the current request may take, if that is limited.
+    fn allowance(&self) -> Option<MemoryAllowance> {
+        self.is_budgeted.then(MemoryAllowance::default)
+    }
+
+    /// Loads the file as of the last reload with `changes`, on a blocking thread, because that compiles patterns.
+    async fn load_snapshot(&self, changes: Changes) -> anyhow::Result<Loaded> {
+        let written = self.written.clone();
+        let load = move || broker_config::load_snapshot(&written, &changes, environment());
+        let loaded = tokio::task::spawn_blocking(load).await?;
+        loaded.map_err(|error| anyhow!("{error}"))
+    }
+
     /// Loads access control on a blocking thread, because a large user file is slow to read.
     async fn read_access(&self, config: &Config, reread: Reread) -> anyhow::Result<Access> {
         if reread == Reread::IfChanged && access::is_equivalent(config, &self.config) {
@@ -191,10 +207,19 @@ impl Reload {
         let config = config.clone();
         let dynamic = self.access.access_chain.dynamic.clone();
         let former = Arc::clone(&self.access.policy);
-        let read = tokio::task::spawn_blocking(move || {
-            MemoryAllowance::for_patterns(|| access::load(&config, &dynamic, Some(&former)))
-        });
+        let load = move || access::load(&config, &dynamic, Some(&former));
+        let read = if self.is_budgeted {
+            tokio::task::spawn_blocking(move || MemoryAllowance::for_patterns(load))
+        } else {
+            tokio::task::spawn_blocking(load)
+        };
         read.await?
+    }
+
+    /// The settings that the shards would have with `config`.
+    async fn changed_engine(&self, config: &Config) -> anyhow::Result<EngineSettings> {
+        let changed = self.engine.changed(&self.config, config, self.allowance());
+        changed.await
     }
 
     /// Imports the bootstrap users, unless that was done before.
@@ -216,8 +241,9 @@ impl Reload {
         if let Ok(keys) = self.api_keys.read(&self.config) {
             self.api_keys.ring.replace(keys);
         }
-        let changes = self.read_changes()?;
-        let loaded = broker_config::load_changed(self.file.as_deref(), &changes, environment());
+        let (file, changes) = (self.file.clone(), self.read_changes()?);
+        let load = move || broker_config::load_changed(file.as_deref(), &changes, environment());
+        let loaded = tokio::task::spawn_blocking(load).await?;
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         self.check_feature_level(&loaded.config)?;
         let stream_warnings = self.check_streams(&loaded.config).await?;
@@ -255,14 +281,14 @@ impl Reload {
         let api_keys = self.read_keys(&config, reread)?;
         let catalog = match prepared {
             Some(prepared) => Ok(prepared),
-            None => (self.integration.prepare(&config).await).map(|it| (it, false)),
+            None => (self.integration.prepare(&config, None).await).map(|it| (it, false)),
         };
         let (catalog, is_explicit) = catalog.map_err(anyhow::Error::msg)?;
         let accounts = Accounts::read(&config)?;
         telemetry::check(&config)?;
         let (transports, certificates) = transports(&config, Some(&self.certificates))?;
         let has_plans = !report.changed.is_empty();
-        let engine = self.engine.changed(&self.config, &config)?;
+        let engine = self.changed_engine(&config).await?;
         let planned = has_plans.then(|| engine.listener_plans(&config, transports));
         let planned = planned.transpose()?;
         let mut access = self.read_access(&config, reread).await?;

@@ -1,12 +1,10 @@
 //! Users and API keys are applied separately, so that no other setting can delay a revocation.
 
-use anyhow::anyhow;
 use broker_api::Accounts;
 use broker_config::{Changes, Loaded, is_account_key};
 use broker_control::{ConfigChange, Control, write_private};
 
 use super::{Reload, changes};
-use crate::environment;
 
 /// `base` with the users and API keys of `other`.
 pub(super) fn with_accounts(base: &Changes, other: &Changes) -> Changes {
@@ -27,19 +25,18 @@ pub(super) fn differ_only_in_accounts(one: &Changes, other: &Changes) -> bool {
 
 impl Reload {
     /// Validates `changes`, which differ from those in force only in their accounts. No file that a setting names is read.
-    pub(super) fn read_accounts(
+    pub(super) async fn read_accounts(
         &self,
         changes: &Changes,
         request: &ConfigChange,
     ) -> anyhow::Result<(Accounts, Loaded)> {
-        let loaded = broker_config::load_snapshot(&self.written, changes, environment());
-        let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
+        let loaded = self.load_snapshot(changes.clone()).await?;
         changes::check_not_overridden(request, &loaded.values)?;
         Ok((Accounts::read(&loaded.config)?, loaded))
     }
 
     /// Applies and stores changes that affect only accounts.
-    pub(super) fn apply_accounts(
+    pub(super) async fn apply_accounts(
         &mut self,
         changes: &Changes,
         request: &ConfigChange,
@@ -53,7 +50,7 @@ impl Reload {
                 overrides,
                 ..
             },
-        ) = self.read_accounts(changes, request)?;
+        ) = self.read_accounts(changes, request).await?;
         self.api_keys.live.set_accounts(accounts);
         self.config.api.keys = config.api.keys;
         self.config.dashboard.users = config.dashboard.users;

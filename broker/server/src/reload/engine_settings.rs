@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
-use broker_config::Config;
+use broker_config::{Config, RewriteConfig};
 use broker_control::MemoryAllowance;
 use shard_engine::{MqttSettings, RewriteRule, Settings, Zone};
 use shard_runtime::{ListenerPlan, TransportSettings};
@@ -45,12 +45,20 @@ impl EngineSettings {
     }
 
     /// The settings after a change from `before` to `config`. Values that need a restart stay.
-    pub(super) fn changed(&self, before: &Config, config: &Config) -> anyhow::Result<Self> {
+    pub(super) async fn changed(
+        &self,
+        before: &Config,
+        config: &Config,
+        allowance: Option<MemoryAllowance>,
+    ) -> anyhow::Result<Self> {
         if is_equivalent(before, config) {
             return Ok(self.clone());
         }
+        let (rules, known) = (config.rewrite.clone(), Arc::clone(&self.settings));
+        let compile = move || rewrite_rules(&rules, &known.rewrite, allowance.as_ref());
+        let rewrite = tokio::task::spawn_blocking(compile).await??;
         let old = &*self.settings;
-        let mut new = config.settings_with(self.shards, rewrite_rules(config, &old.rewrite)?);
+        let mut new = config.settings_with(self.shards, rewrite);
         for mqtt in new.zones.iter_mut().chain([&mut new.mqtt]) {
             mqtt.queue.priorities.clone_from(&old.mqtt.queue.priorities);
         }
@@ -117,13 +125,17 @@ impl EngineSettings {
     }
 }
 
-/// Compiles the rewrite rules of `config` within the memory budget. Connections keep their version of the settings, so the
+/// Compiles rewrite rules, which can take seconds. Connections keep their version of the settings, so the
 /// versions share unchanged patterns.
-fn rewrite_rules(config: &Config, old: &[RewriteRule]) -> anyhow::Result<Vec<RewriteRule>> {
-    let (allowance, mut rules) = (MemoryAllowance::default(), Vec::new());
-    for (index, rule) in config.rewrite.iter().enumerate() {
+fn rewrite_rules(
+    configured: &[RewriteConfig],
+    old: &[RewriteRule],
+    allowance: Option<&MemoryAllowance>,
+) -> anyhow::Result<Vec<RewriteRule>> {
+    let mut rules = Vec::new();
+    for (index, rule) in configured.iter().enumerate() {
         allowance
-            .check()
+            .map_or(Ok(()), MemoryAllowance::check)
             .with_context(|| format!("`rewrite[{index}].re`"))?;
         rules.push(rule.compile(old.iter().chain(&rules)));
     }

@@ -19,12 +19,14 @@ impl Reload {
         action: ConfigAction,
         control: &Control,
     ) -> Result<String, String> {
+        // Like a start, these take what the cluster has committed or the files say, which may revoke access.
+        self.is_budgeted = !matches!(action, ConfigAction::Apply(_) | ConfigAction::Read);
         let report = match action {
             ConfigAction::Apply(config) => {
                 return text(Box::pin(self.apply_shared(&config, control)).await);
             }
             ConfigAction::Change(change) if change.is_dry_run => {
-                return text(self.dry_run(&change).await);
+                return text(Box::pin(self.dry_run(&change)).await);
             }
             ConfigAction::LoadAccess(change, loaded) => {
                 let chain = self.candidate_access(&change).await;
@@ -34,14 +36,14 @@ impl Reload {
                 }));
             }
             ConfigAction::Plan(config, planned) => {
-                let plan = self.plan(&config).await;
+                let plan = Box::pin(self.plan(&config)).await;
                 return text(plan.map(|(report, values)| {
                     _ = planned.send(values);
                     report
                 }));
             }
             ConfigAction::Change(change) => {
-                self.begin_reload().change_values(&change, control).await
+                Box::pin(self.begin_reload().change_values(&change, control)).await
             }
             ConfigAction::Read => self.begin_reload().reload(control).await,
             ConfigAction::Restart(name) => self.begin_reload().restart(&name, control).await,

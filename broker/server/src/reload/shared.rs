@@ -55,7 +55,8 @@ impl Reload {
                 Ok(report) => report,
                 Err(error) => {
                     if accounts != former {
-                        self.apply_accounts(&accounts, &ConfigChange::default(), control)?;
+                        self.apply_accounts(&accounts, &ConfigChange::default(), control)
+                            .await?;
                     }
                     let shared = self.shared.as_ref();
                     self.shared = shared.map(|shared| with_accounts(shared, &layers.shared));

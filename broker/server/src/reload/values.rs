@@ -12,6 +12,7 @@ use broker_config::{
 use broker_control::{
     AccessChain, BrokerHandle, ConfigChange, Control, NodeHistory, changes_of, write_private,
 };
+use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use super::accounts::{differ_only_in_accounts, with_accounts};
@@ -29,6 +30,13 @@ struct Validated {
     loaded: Loaded,
     /// A note about edits to the file that have not been reloaded.
     pending_edits: Option<String>,
+}
+
+/// Copies of the fields of [`Reload`] that tell whether the broker could start again.
+struct NextStart {
+    file: Option<PathBuf>,
+    started: Vec<Effective>,
+    written: FileSnapshot,
 }
 
 impl Reload {
@@ -98,8 +106,7 @@ impl Reload {
     ) -> anyhow::Result<AccessChain> {
         let former = self.read_changes()?;
         let (layers, _) = self.plan_node_change(former, request)?;
-        let loaded = broker_config::load_snapshot(&self.written, &layers.merged(), environment());
-        let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
+        let loaded = self.load_snapshot(layers.merged()).await?;
         changes::check_not_overridden(request, &loaded.values)?;
         let (config, _) = self.reconcile(loaded.config, &loaded.values)?;
         Ok(self
@@ -145,12 +152,15 @@ impl Reload {
         let (file, former) = (self.changes_file(), self.read_changes_text()?);
         let before = self.parse_changes(former.as_deref())?;
         if before != changes && differ_only_in_accounts(&before, &changes) {
-            self.apply_accounts(&changes, request, control)?;
+            self.apply_accounts(&changes, request, control).await?;
             return Ok(Report::default());
         }
-        let validated = self.validate(&before, changes, request)?;
+        let validated = self.validate(before, changes, request).await?;
         // Validate before writing, because an invalid file would prevent the next start.
-        let catalog = self.integration.prepare(&validated.loaded.config).await;
+        let catalog = self
+            .integration
+            .prepare(&validated.loaded.config, self.allowance())
+            .await;
         let catalog = Some((catalog.map_err(anyhow::Error::msg)?, is_explicit));
         let mut notes = changes::warnings(request, &validated.loaded);
         // A node that catches up with its cluster may see a stream that was deleted and created again as
@@ -190,7 +200,8 @@ impl Reload {
         request: &ConfigChange,
     ) -> anyhow::Result<Report> {
         if request.is_about_accounts() {
-            self.read_accounts(&with_accounts(former, &changes), request)?;
+            self.read_accounts(&with_accounts(former, &changes), request)
+                .await?;
             return Ok(Report {
                 is_dry_run: true,
                 ..Report::default()
@@ -200,17 +211,17 @@ impl Reload {
             loaded,
             pending_edits,
             changes,
-        } = self.validate(former, changes, request)?;
+        } = self.validate(former.clone(), changes, request).await?;
         let mut notes = changes::warnings(request, &loaded);
         if request.restores.is_some() {
             notes.extend(changes::describe_rollback(former, &changes));
         }
         notes.extend(self.check_streams(&loaded.config).await?);
         let (config, report) = self.reconcile(loaded.config, &loaded.values)?;
-        self.engine.changed(&self.config, &config)?;
+        self.changed_engine(&config).await?;
         drop_in_background(self.read_access(&config, Reread::IfChanged).await?);
         self.read_keys(&config, Reread::IfChanged)?;
-        let catalog = self.integration.prepare(&config).await;
+        let catalog = self.integration.prepare(&config, self.allowance()).await;
         let catalog = catalog.map_err(anyhow::Error::msg)?;
         let is_explicit = request.restores.is_none();
         notes.extend(self.integration.removal_warnings(&catalog, is_explicit));
@@ -257,31 +268,47 @@ impl Reload {
         }
     }
 
-    /// Validates `changes` for the running broker and for its next start.
-    fn validate(
+    /// Validates `changes` for the running broker and for its next start. The steps that compile patterns run on a
+    /// blocking thread.
+    async fn validate(
         &self,
-        former: &Changes,
+        former: Changes,
         changes: Changes,
         request: &ConfigChange,
     ) -> anyhow::Result<Validated> {
-        let loaded =
-            broker_config::load_incremental(&self.written, &changes, environment(), &self.config);
+        let (written, config) = (self.written.clone(), self.config.clone());
+        let load = spawn_blocking(move || {
+            let loaded =
+                broker_config::load_incremental(&written, &changes, environment(), &config);
+            (loaded, written, changes)
+        });
+        let (loaded, written, changes) = load.await?;
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::check_not_overridden(request, &loaded.values)?;
         self.check_feature_level(&loaded.config)?;
         let data_dir = Path::new(&self.config.node.data_dir);
         logging::check_change(&self.config.log, &loaded.config.log, data_dir)?;
-        let pending_edits = self.check_next_start(former, &changes, &loaded)?;
-        Ok(Validated {
-            changes,
-            loaded,
-            pending_edits,
-        })
+        let next_start = NextStart {
+            file: self.file.clone(),
+            started: self.started.clone(),
+            written,
+        };
+        let check = spawn_blocking(move || {
+            let pending_edits = next_start.check(&former, &changes, &loaded)?;
+            Ok(Validated {
+                changes,
+                loaded,
+                pending_edits,
+            })
+        });
+        check.await?
     }
+}
 
+impl NextStart {
     /// Refuses changes that add a startup problem, judged by the file as it is on disk now. Returns
     /// a note if that file has edits or errors.
-    fn check_next_start(
+    fn check(
         &self,
         former: &Changes,
         changes: &Changes,

@@ -1,5 +1,6 @@
 """The memory budget reopens, follows the cgroup, and bounds requests."""
 
+import signal
 import string
 from pathlib import Path
 from urllib.error import HTTPError
@@ -8,6 +9,7 @@ import pytest
 
 from broker import until
 from machine import UNSHARE_MOUNTS, require_mount_namespaces
+from replicated import LONG_FAILOVER_TIMEOUT, form
 from test_api import api
 from test_queues import MB, memory
 
@@ -131,7 +133,30 @@ def test_a_request_beyond_the_budget_is_refused(broker, kind):
     broker.client("new")
 
 
-@pytest.mark.config(BUDGET | {"rewrite": rewrite_rules(10)})
+@pytest.mark.config({"node.max_memory": "64MB", "rewrite": rewrite_rules(4)})
 def test_large_patterns_load_at_startup_and_do_not_block_other_changes(broker):
     broker.expect_log("Memory is near")
     broker.ask("PUT", "/api/v5/configs", {"mqtt.max_topic_levels": 20}, timeout=120)
+
+
+def test_a_node_with_little_memory_applies_what_the_cluster_has_committed(start, tmp_path, idle):
+    def settings(index):
+        return {"node.max_memory": ["2GB", "64MB"][index], "cluster.failover_timeout": LONG_FAILOVER_TIMEOUT}
+
+    large, small = form(start, tmp_path, idle, settings, shards=(1, 1))
+    small.expect_log("Memory is near")
+    change = {"mqtt.client_attrs_init": attributes()[:12]}
+    with pytest.raises(HTTPError) as refusal:
+        small.ask("PUT", "/api/v5/configs", change, timeout=120)
+    assert b"node.max_memory" in refusal.value.read()
+    large.ask("PUT", "/api/v5/configs", change, timeout=120)
+    until(lambda: "regex_extract" in small.get("/api/v5/configs"), "the small node has the change", 60, pause=0.2)
+
+
+@pytest.mark.config({"node.max_memory": "64MB"})
+def test_a_reload_of_the_files_is_not_refused_for_lack_of_memory(broker):
+    broker.expect_log("Memory is near")
+    broker.settings["mqtt.client_attrs_init"] = attributes()[:12]
+    broker.config_file()
+    broker.process.send_signal(signal.SIGHUP)
+    until(lambda: "regex_extract" in broker.get("/api/v5/configs"), "the file is applied", 60, pause=0.2)
