@@ -73,7 +73,7 @@ pub enum Wrong {
     #[error("its number is not below the next one")]
     NumberTooHigh,
     /// The record is intact, but needs one that is not.
-    #[error("its session record or message body is damaged or missing")]
+    #[error("its session, stream or message body is damaged or missing")]
     Orphaned,
     /// The record of a buffer entry is intact, but its reader could not decode the content.
     #[error("the rule output in it can't be decoded")]

@@ -152,6 +152,10 @@ fn repair_store(
     restore_meta(&scratch)?;
     let archive = work.join("archive");
     let mut saved = scratch.export(&mut BufWriter::new(File::create(&archive)?))?;
+    scratch.walk(Family::Quarantine, &mut |_, _| {
+        saved.damaged += 1;
+        ControlFlow::Continue(())
+    })?;
     let scratch_path = scratch.path().to_owned();
     drop(scratch);
     clear(&scratch_path)?;

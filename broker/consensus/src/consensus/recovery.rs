@@ -34,10 +34,11 @@ impl Consensus {
                 "this node is a replicant: set `node.role = core` and restart it first".to_owned(),
             );
         }
-        if self
-            .ask_leader::<u64>(|| MemberRequest::Version)
-            .await
-            .is_ok()
+        if !self.has_only_joining_nodes()
+            && self
+                .ask_leader::<u64>(|| MemberRequest::Version)
+                .await
+                .is_ok()
         {
             return Err("the core nodes have a majority: there is nothing to recover".to_owned());
         }
@@ -88,6 +89,18 @@ impl Consensus {
         Ok(version)
     }
 
+    /// Whether every node of the partition map is down. The others have neither sessions nor all users, even if they are a majority.
+    fn has_only_joining_nodes(&self) -> bool {
+        let Shared { host, settings, .. } = &*self.0;
+        let peers = host.peers().unwrap_or_default();
+        let up = peers.iter().filter(|it| it.is_up).map(|it| &it.node);
+        let mut up = up
+            .chain([&settings.node])
+            .filter_map(|it| NodeId::parse(it));
+        let current = self.applied().and_then(|it| it.state.partitions.clone());
+        current.is_some_and(|it| up.all(|id| it.map.registration(id).is_none()))
+    }
+
     /// Bootstraps a single-node group for a node that has left its cluster. It keeps its copies of the partitions, unless they
     /// were handed over.
     ///
@@ -127,21 +140,16 @@ impl Consensus {
             **node == settings.node || peers.iter().any(|it| it.is_up && it.node == **node)
         };
         let up = voters.iter().filter(is_up);
-        let is_first =
-            2 * up.clone().count() <= voters.len() && up.clone().min() == Some(&settings.node);
+        let is_first = 2 * up.clone().count() <= voters.len() && up.min() == Some(&settings.node);
         // An evacuated third node has no vote, but still has its replicas.
         let map = self.applied()?.state.partitions.clone()?.map;
         let is_pair = voters.len() == 2 && map.partitions().all(|(_, it)| it.replicas.len() <= 2);
         let default = is_pair.then_some(TWO_VOTERS_DELAY);
-        // Nodes that are still joining have neither sessions nor all users to continue with.
-        let has_data = up
-            .filter_map(|it| NodeId::parse(it))
-            .any(|id| map.registrations().any(|it| it.member.node == id));
         settings
             .map?
             .recover_after
             .or(default)
-            .filter(|_| is_first && has_data)
+            .filter(|_| is_first && !self.has_only_joining_nodes())
     }
 }
 

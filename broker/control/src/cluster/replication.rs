@@ -192,12 +192,16 @@ async fn serve(
             stream.send(&LwwMessage::Removed(*message)).await?;
         }
         removed = current;
-        if send_changes(access, &own, &mut positions, &mut stream).await? {
-            continue;
-        }
-        if is_complete && !is_caught_up {
+        // Under constant changes every round advances, so it is enough to reach the ends that the logs have now.
+        let ends = access.dynamic.record_counts();
+        let has_advanced = send_changes(access, &own, &mut positions, &mut stream).await?;
+        let is_behind = has_advanced && positions.iter().zip(ends).any(|(sent, end)| *sent < end);
+        if is_complete && !is_behind && !is_caught_up {
             stream.send(&LwwMessage::CaughtUp).await?;
             is_caught_up = true;
+        }
+        if has_advanced {
+            continue;
         }
         // The senders live as long as the process.
         tokio::select! {

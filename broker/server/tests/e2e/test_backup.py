@@ -199,7 +199,7 @@ def test_a_damaged_session_is_set_aside_with_its_queue_and_raises_an_alarm(idle)
     assert report["quarantined"][0]["wrong"] == "damaged: checksum does not match"
     assert [it["family"] for it in report["quarantined"]] == ["sessions", "sessions", "queue"]
     assert report["findings"] == []
-    data(broker, 0, "repair", "--data-dir", "data", "--to", "repaired")
+    assert "left out: 3 records" in broker.cli("data", "repair", "--data-dir", "data", "--to", "repaired").stdout
     assert data(broker, 0, "check", "--data-dir", "repaired")["records"]["queue"] == len(MESSAGES)
     assert_queue(broker.start(), MESSAGES)
 

@@ -90,3 +90,27 @@ def test_an_operator_opens_a_node_whose_source_is_lost(copying):
     ok(new, "POST", "/cluster/recover")
     until(new.ready, "it serves with what it has", 60)
     new.client("device", user="u00000", password=b"secret")
+
+
+def test_an_operator_opens_joining_nodes_that_have_a_majority(copying, start):
+    old, new = copying
+    third = start({"node.name": "third"}, text=AUTHENTICATION)
+    third.stop()
+    third.settings |= {key: value for key, value in new.settings.items() if key.startswith(("cluster.", "overload"))}
+    third.settings["cluster.bind"] = f"{HOST}:{free_port()}"
+    third.expect_log(PEER_WARNINGS)
+    syncs(third, "delay_enter=2000000", "users")
+    third.start(ready=False)
+    del third.command
+    until(lambda: len(status(old)["configuration"]["voters"]) == 3, "all three vote", 60)
+    old.kill()
+    old.process = None
+    for node in (new, third):
+        node.kill()
+        node.expect_log("config_recovered")
+        node.start(ready=False)
+    until(lambda: status(new)["configuration"]["leader"] in ("new", "third"), "they elect a leader", 60)
+    assert copied(new) < USERS
+    ok(new, "POST", "/cluster/recover")
+    for node in (new, third):
+        until(node.ready, "it serves with what it has", 60)

@@ -1,7 +1,10 @@
 //! Damaged records are quarantined and counted without affecting others.
 
 use store_memory::Disk;
-use store_model::{Answer, Entry, Family, Gc, Number, Operation, Read, WallClock, Writer, check};
+use store_model::{
+    Answer, Entry, Family, Gc, Number, Operation, Read, StreamWrite, WallClock, Writer, Wrong,
+    check,
+};
 
 use crate::operations::{enqueue, put_session};
 use crate::rig::{ask, open, submit};
@@ -161,4 +164,20 @@ fn a_record_that_was_written_anew_since_it_was_found_damaged_stays() {
     let before = image.clone();
     let Ok(()) = gc.write(&before, &mut writer, &mut image);
     assert_eq!(image, before);
+}
+
+#[test]
+fn a_check_finds_a_stream_whose_declaration_was_lost() {
+    let mut store = open(disk(), WallClock::default());
+    submit(
+        &mut store,
+        1,
+        vec![Operation::Stream(
+            Number(3),
+            StreamWrite::Update(Box::default()),
+        )],
+    );
+    let found = check(&store.close().recovered()).findings;
+    let found: Vec<_> = found.into_iter().map(|it| (it.family, it.wrong)).collect();
+    assert_eq!(found, [(Family::Streams, Wrong::HeadMissing)]);
 }

@@ -199,7 +199,7 @@ where
         });
     }
 
-    /// Checks the families whose records need no other record.
+    /// Checks the remaining families. Of these, only streams need another record.
     pub(super) fn others(&mut self) {
         for family in [
             Family::Receipts,
@@ -217,6 +217,9 @@ where
                     stored
                 {
                     walk.check_number(family, key, number);
+                }
+                if let Stored::Stream(stream, _) = stored {
+                    walk.check_owner(family, key, stream)?;
                 }
                 Ok(())
             });

@@ -185,7 +185,7 @@ fn store(observation: &Observation<'_>, limits: &AlarmLimits) -> Vec<Condition> 
     };
     let is = |state| State::of(store.state == state);
     let full = "the store has reached `store.max_bytes` or `store.reserve_bytes`: consume, purge or delete messages, or enlarge the limit or the disk";
-    let failed = "the disk has failed: messages that must be stored are not acknowledged. Check the log, then restart the broker";
+    let failed = "the disk has failed: messages that must be stored are not acknowledged, and the broker exits. Check the log";
     let took = store_latency(observation.before, observation.now);
     let is_stuck = observation
         .before

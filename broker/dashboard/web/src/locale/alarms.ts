@@ -30,6 +30,7 @@ function failureRate({ cause = "", reason, ...counts }: Alarm["args"]) {
 export function describeNotReady(code = "") {
   const causes: Record<string, string> = {
     starting: t("The node is starting, catching up or stopping."),
+    joining: t("The node is copying the cluster's users, ACL rules and bans."),
     draining: t("The node is being drained"),
     no_majority: t(
       "No majority: persistent clients are refused. Bring the other core nodes back, or run skein cluster recover if they are lost.",

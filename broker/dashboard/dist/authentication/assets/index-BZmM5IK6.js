@@ -1,0 +1,1 @@
+import "../../assets/index-BZmM5IK6.js";
