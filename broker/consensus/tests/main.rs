@@ -447,8 +447,8 @@ async fn requests_that_no_correct_leader_sends_are_refused() {
     let cluster = Cluster::of(&["a"]).await;
     let node = cluster.node("a");
     add(&node, "x").await.unwrap();
-    let stored = fs::read(cluster.1.path().join("a/state.json")).unwrap();
-    let stored: Value = serde_json::from_slice(&stored).unwrap();
+    let stored = fs::read_to_string(cluster.1.path().join("a/state.json")).unwrap();
+    let stored: Value = serde_json::from_str(&stored).unwrap();
     let record = &stored["content"];
     let vote = json!({"leader_id": {"term": 50, "node_id": 1}, "committed": true});
     let log_id =

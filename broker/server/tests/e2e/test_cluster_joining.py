@@ -14,7 +14,7 @@ from replicated import LONG_FAILOVER_TIMEOUT, PEER_WARNINGS, SERVER_UNAVAILABLE,
 from test_disk import syncs
 
 pytestmark = pytest.mark.skein
-USERS = 20_000
+USERS = 40_000
 LAST = {"user": f"u{USERS - 1:05}", "password": b"secret"}
 AUTHENTICATION = "authentication = [{backend = built_in_database, password_hash_algorithm.name = sha256}]"
 
@@ -30,6 +30,12 @@ def copied(node):
     reason = json.loads(refusal(node, "/status?format=json"))["not_ready"]
     assert reason["code"] == "joining", reason
     return int(re.search(r"(\d+) users", reason["message"])[1])
+
+
+def voter_counts(node):
+    """The sizes of the committed sets of voters. During a change there are two, and each needs a majority."""
+    state = json.loads((node.folder / "data/consensus/state.json").read_text())
+    return [len(it) for it in state["content"]["membership"]["membership"]["configs"]]
 
 
 @pytest.fixture
@@ -102,11 +108,12 @@ def test_an_operator_opens_joining_nodes_that_have_a_majority(copying, start):
     syncs(third, "delay_enter=2000000", "users")
     third.start(ready=False)
     del third.command
-    until(lambda: len(status(old)["configuration"]["voters"]) == 3, "all three vote", 60)
+    until(lambda: voter_counts(new) == voter_counts(third) == [3], "all three vote", 60)
     old.kill()
     old.process = None
+    new.kill()
+    third.kill()
     for node in (new, third):
-        node.kill()
         node.expect_log("config_recovered")
         node.start(ready=False)
     until(lambda: status(new)["configuration"]["leader"] in ("new", "third"), "they elect a leader", 60)

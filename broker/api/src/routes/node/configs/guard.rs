@@ -132,8 +132,8 @@ pub(crate) fn keep_collector_secrets(
             continue;
         };
         match (slot, value.clone()) {
-            (Value::Object(fields), Value::Object(changed)) => fields.extend(changed),
-            (slot, changed) => *slot = changed,
+            (Value::Object(fields), Value::Object(new)) => fields.extend(new),
+            (slot, new) => *slot = new,
         }
         restore_secrets(&mut value, stored);
         if let Some(text) = text {

@@ -180,7 +180,7 @@ impl OutboxWriter<'_> {
                     .load(partition_of(record.key.number), record.clone()),
                 Due::OnNodeLoss => state.will_copies.insert(record.clone(), &state.claims),
                 Due::Now(_) | Due::OnRestart => {
-                    _ = self.queue_record(record.key, &record.message, None)
+                    _ = self.queue_record(record.key, &record.message, None);
                 }
             }
         }

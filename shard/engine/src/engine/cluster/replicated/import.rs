@@ -189,7 +189,7 @@ impl Engine {
             // Its connection may have ended since, without the source map learning of it.
             ImportRecord::Outbox(Due::OnNodeLoss | Due::OnRestart, _) => {}
             ImportRecord::Outbox(Due::At(due), message) => {
-                self.store_delayed(partition, due, message, now)
+                self.store_delayed(partition, due, message, now);
             }
             ImportRecord::Session(imported) => {
                 *created = self.import_session(partition, *imported, now, out);
