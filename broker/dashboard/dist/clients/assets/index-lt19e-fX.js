@@ -1,0 +1,1 @@
+import "../../assets/index-lt19e-fX.js";

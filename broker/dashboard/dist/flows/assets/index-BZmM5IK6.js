@@ -1,1 +1,0 @@
-import "../../assets/index-BZmM5IK6.js";
