@@ -84,7 +84,7 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// Creates an endpoint at time `now`. It accepts clients if `tls` is given, using its
-    /// certificates and policies; the ALPN protocol is always `mqtt`.
+    /// certificates and policies; the ALPN protocol `mqtt` is always accepted.
     ///
     /// # Errors
     ///

@@ -33,9 +33,11 @@ pub struct QuicPeer {
     pub server_name: Option<Box<str>>,
     /// The peer's verified certificate (DER).
     pub certificate: Option<Box<[u8]>>,
-    /// The certificate's issuer chain, only for a resumed session. It was verified in the original
-    /// handshake and may have expired since.
-    pub resumed_issuers: Option<Box<[Box<[u8]>]>>,
+    /// The other certificates that the peer sent.
+    pub issuers: Box<[Box<[u8]>]>,
+    /// Whether the chain comes from a resumed session. It was verified in the original handshake
+    /// and may have expired since.
+    pub is_chain_resumed: bool,
 }
 
 /// Why a connection was lost.

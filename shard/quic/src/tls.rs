@@ -29,7 +29,7 @@ pub(crate) use client::ClientTls;
 pub(crate) use random::RandomBytes;
 pub(crate) use server::ServerTls;
 
-/// The only supported ALPN protocol.
+/// The ALPN protocol that a client offers and a server prefers.
 const PROTOCOL: &[u8] = b"mqtt";
 
 /// The key from which stateless reset tokens are derived.

@@ -89,6 +89,9 @@ pub(crate) const CONTROL_PER_TURN_MAX: usize = 64;
 /// buffers its output.
 pub(crate) const MAILBOX_MESSAGES: usize = 1024;
 
+/// Connections, and datagram peers, that one step checks against the CRLs. The others wait for the next step.
+pub(crate) const REVOCATION_CHECKS_PER_STEP_MAX: usize = 256;
+
 /// Listener commands queued for a shard. Full: the change fails. That requires an unresponsive shard, because the
 /// control plane waits for each command.
 pub(crate) const LISTENER_COMMANDS: usize = 4;

@@ -14,6 +14,7 @@ mod perform;
 mod quic;
 mod read;
 mod receive;
+mod revocation;
 mod stage;
 mod stop;
 mod store;
@@ -53,6 +54,7 @@ use crate::transport::{Scratch, Transports};
 
 pub(crate) use listen::Listening;
 use pending_connections::PendingConnections;
+use revocation::RevocationPass;
 use stop::Stopping;
 
 /// Everything that a shard's thread owns.
@@ -128,6 +130,7 @@ pub(crate) struct State {
     /// When to resume accepting after running out of file descriptors.
     accept_again: Option<Instant>,
     accept_fails: bool,
+    revocation: Option<Box<RevocationPass>>,
     stopping: Option<Stopping>,
 }
 
@@ -162,6 +165,7 @@ impl State {
             has_sent_early: false,
             accept_again: None,
             accept_fails: false,
+            revocation: None,
             stopping: None,
         }
     }
@@ -367,14 +371,16 @@ impl Shard {
         !self.quic.is_empty()
             || self.state.lingering.next_deadline().is_some()
             || self.state.accept_again.is_some()
+            || self.state.revocation.is_some()
     }
 
-    /// The next timer of a closing socket, a listener or QUIC.
+    /// The next timer of a closing socket, a listener, a revocation pass or QUIC.
     #[inline(never)]
     fn next_socket_timeout(&self) -> Option<Instant> {
         let deadlines = [
             self.state.lingering.next_deadline(),
             self.state.accept_again,
+            self.state.revocation.as_ref().map(|pass| pass.due),
             self.state.lingering_clients.next_deadline(),
             self.state.stalled.front().map(|(due, _)| *due),
         ];
@@ -400,6 +406,9 @@ impl Shard {
         }
         self.run_quic_timers();
         self.poll_stalled_streams();
+        if let Some(pass) = self.state.revocation.take_if(|pass| pass.due <= now) {
+            self.continue_revocation_pass(pass);
+        }
         if self.state.accept_again.take_if(|due| *due <= now).is_some() {
             self.driver.rearm_listeners();
         }

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use shard_engine::{RefusalCause, TransportInfo};
-use shard_tls::{Progress, TlsConnection, TlsError};
+use shard_tls::{ChainSerials, Progress, TlsConnection, TlsError};
 use wire_framing::{FrameError, ProxyHeader, WebSocket, WebSocketError};
 
 use self::info::Opening;
@@ -32,6 +32,8 @@ pub(crate) struct Transport {
     /// The bytes of the PROXY header received so far, while one is expected.
     proxy: Option<Box<[u8]>>,
     tls: Option<Box<TlsConnection>>,
+    /// The client's certificate chain, for later CRLs.
+    pub(crate) serials: ChainSerials,
     web_socket: Option<WebSocket>,
     /// The translator, on a gateway listener. The outer layers then carry its protocol instead of MQTT.
     pub(crate) gateway: Option<Box<Stream>>,
@@ -112,6 +114,7 @@ impl Transport {
             settings: Arc::clone(settings),
             proxy,
             tls: settings.tls.as_ref().map(|tls| Box::new(tls.accept())),
+            serials: ChainSerials::default(),
             web_socket: settings.web_socket.is_some().then(WebSocket::new),
             gateway: settings
                 .gateway

@@ -3,6 +3,7 @@
 mod build;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -15,6 +16,7 @@ use zeroize::Zeroizing;
 pub(crate) use self::build::HandshakePolicy;
 use crate::certificates::{Certificate, Certificates};
 use crate::client_verifier::ClientVerifier;
+use crate::crl::Crl;
 use crate::crl_source::MissingCrls;
 use crate::direction::HEADER_BYTES;
 use crate::hello::first_suite;
@@ -167,12 +169,38 @@ impl TlsAcceptor {
     /// The earliest expiry of a server certificate; `None` with pre-shared keys.
     #[must_use]
     pub fn valid_until(&self) -> Option<SystemTime> {
+        self.certificate_validities().map(|it| it.end).min()
+    }
+
+    /// The validity period of each server certificate.
+    pub fn certificate_validities(&self) -> impl Iterator<Item = Range<SystemTime>> {
         let encryption = match &self.0 {
-            Kind::Sm(listener) => listener.encryption_until,
+            Kind::Sm(listener) => listener.encryption_validity.clone(),
             Kind::Certificates(_) | Kind::Psk(_) => None,
         };
-        let expiries = self.certificates().map(|certificate| certificate.until);
-        expiries.chain(encryption).min()
+        self.certificates()
+            .map(|it| it.validity.clone())
+            .chain(encryption)
+    }
+
+    /// The validity period of each configured CRL that no newer one replaces.
+    pub fn crl_validities(&self) -> impl Iterator<Item = Range<SystemTime>> {
+        self.verifiers().flat_map(|verifier| {
+            let lists = verifier.revocation.configured.iter();
+            let current = lists.filter(|it| !verifier.revocation.is_replaced(it));
+            current.filter_map(Crl::validity)
+        })
+    }
+
+    /// Whether a CRL lists any certificate.
+    #[must_use]
+    pub fn has_revocations(&self) -> bool {
+        self.verifiers().any(|it| !it.revocation.revoked.is_empty())
+    }
+
+    pub(crate) fn verifiers(&self) -> impl Iterator<Item = &ClientVerifier> {
+        self.shared()
+            .filter_map(|shared| shared.verifier.as_deref())
     }
 
     /// Whether a certificate of the server or a revocation list has expired.
@@ -187,8 +215,9 @@ impl TlsAcceptor {
     /// [`crl_cache`](TlsSettings::crl_cache).
     #[must_use]
     pub fn missing_crls(&self) -> BTreeSet<CrlSource> {
-        let verifiers = self.shared().filter_map(|shared| shared.verifier.as_ref());
-        let missing = verifiers.filter_map(|verifier| verifier.revocation.missing.as_ref());
+        let missing = self
+            .verifiers()
+            .filter_map(|verifier| verifier.revocation.missing.as_ref());
         missing.flat_map(MissingCrls::sources).collect()
     }
 

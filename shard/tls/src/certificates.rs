@@ -1,5 +1,6 @@
 //! Server certificates and their selection by SNI.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -13,8 +14,8 @@ use crate::ocsp::Stapled;
 pub(crate) struct Certificate {
     pub(crate) names: Vec<String>,
     pub(crate) key: Arc<CertifiedKey>,
-    /// Expiry time.
-    pub(crate) until: SystemTime,
+    /// The validity period.
+    pub(crate) validity: Range<SystemTime>,
     /// The state of OCSP stapling. The response itself is in `key`.
     pub(crate) staple: Stapled,
 }

@@ -8,6 +8,7 @@ use rustls::pki_types::CertificateDer;
 use webpki::KeyUsage;
 
 use crate::client_verifier::ClientVerifier;
+use crate::crl::Crl;
 use crate::crl_source::MissingCrls;
 use crate::files::CERTIFICATE;
 use crate::provider::digest::{Context, SHA256};
@@ -126,6 +127,7 @@ fn revocation(
             return Err(files::expired(path, expiry));
         }
     }
+    revocation.revoked = revocation.current().flat_map(Crl::revoked).collect();
     Ok(revocation)
 }
 

@@ -98,7 +98,7 @@ impl ClientVerifier {
         );
     }
 
-    fn verify_chain(
+    pub(crate) fn verify_chain(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],

@@ -1,6 +1,7 @@
 //! A certificate revocation list of version 1 or 2 (RFC 5280 section 5).
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::OnceLock;
 use std::time::SystemTime;
 
@@ -14,6 +15,7 @@ use x509_cert::ext::pkix::name::{DistributionPointName, GeneralName};
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, CrlDistributionPoints};
 use x509_cert::time::Time;
 
+use crate::chain_serials::Serial;
 use crate::provider::ALGORITHMS;
 use crate::signatures::is_signed;
 use crate::x509::{Fields, Signed, extension};
@@ -160,6 +162,15 @@ impl Crl {
             self.signer.get_or_init(|| key.clone());
         }
         is_valid
+    }
+
+    /// From `thisUpdate` to `nextUpdate`, if it has one.
+    pub(crate) fn validity(&self) -> Option<Range<SystemTime>> {
+        Some(self.recency.0..self.next_update?.to_system_time())
+    }
+
+    pub(crate) fn revoked(&self) -> impl Iterator<Item = Serial> {
+        self.serials.iter().map(|it| Serial::new(&self.issuer, it))
     }
 
     pub(crate) fn lists(&self, certificate: &Fields<'_>) -> bool {

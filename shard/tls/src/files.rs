@@ -103,7 +103,7 @@ pub(crate) fn certificate_with(
     Ok(Certificate {
         names,
         key: Arc::new(key),
-        until: validity.not_after.to_system_time(),
+        validity: validity.not_before.to_system_time()..validity.not_after.to_system_time(),
         staple,
     })
 }

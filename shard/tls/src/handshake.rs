@@ -291,8 +291,8 @@ impl Handshake {
             resumed,
             identity: None,
             certificate: chain
-                .first()
-                .map(|certificate| ClientCertificate::new(certificate)),
+                .split_first()
+                .map(|(own, issuers)| ClientCertificate::new(own, issuers)),
         };
         let (secrets, _) = connection.dangerous_into_kernel_connection()?;
         let (client, server) = (hooks.client_secret(), hooks.server_secret());

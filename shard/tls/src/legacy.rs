@@ -11,8 +11,8 @@ use std::sync::Arc;
 use openssl::error::ErrorStack;
 use openssl::pkey::{PKey, Private};
 use openssl::ssl::{
-    AlpnError, Ssl, SslContext, SslContextBuilder, SslMethod, SslMode, SslOptions,
-    SslSessionCacheMode, SslVerifyMode, SslVersion,
+    Ssl, SslContext, SslContextBuilder, SslMethod, SslMode, SslOptions, SslSessionCacheMode,
+    SslVerifyMode, SslVersion,
 };
 use openssl::stack::Stack;
 use openssl::x509::{X509, X509Name};
@@ -140,9 +140,7 @@ fn context(
     context.set_session_cache_mode(SslSessionCacheMode::OFF);
     context.set_mode(SslMode::RELEASE_BUFFERS | SslMode::AUTO_RETRY);
     let protocols = settings.protocols.clone();
-    context.set_alpn_select_callback(move |_, offered| {
-        choose_protocol(&protocols, offered).ok_or(AlpnError::ALERT_FATAL)
-    });
+    context.set_alpn_select_callback(move |_, offered| choose_protocol(&protocols, offered));
     context.set_status_callback(move |ssl| {
         let mut identities = identities.iter();
         let chosen = identities.find(|it| ssl.certificate() == Some(&*it.chain[0]));

@@ -15,6 +15,7 @@
 
 mod acceptor;
 mod certificates;
+mod chain_serials;
 mod client_policy;
 mod client_verifier;
 mod connection;
@@ -58,6 +59,7 @@ mod version1;
 mod x509;
 
 pub use acceptor::TlsAcceptor;
+pub use chain_serials::ChainSerials;
 pub use connection::{Progress, TlsConnection};
 pub use crl_source::{CrlDownloadError, CrlSource};
 pub use dtls::{DtlsAcceptor, DtlsHello, DtlsOutput, DtlsSession, DtlsState, random};

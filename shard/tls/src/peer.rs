@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use rustls::pki_types::CertificateDer;
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
 use x509_cert::ext::pkix::SubjectAltName;
@@ -33,13 +34,19 @@ pub struct Peer {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientCertificate {
     der: Box<[u8]>,
+    /// The other certificates that the client sent.
+    pub(crate) issuers: Vec<CertificateDer<'static>>,
 }
 
 impl ClientCertificate {
-    /// Wraps a DER certificate that the caller has verified.
+    /// Wraps a DER certificate that the caller has verified, and the rest of the client's chain.
     #[must_use]
-    pub fn new(der: &[u8]) -> Self {
-        Self { der: der.into() }
+    pub fn new(der: &[u8], issuers: &[impl AsRef<[u8]>]) -> Self {
+        let issuers = issuers.iter().map(|it| it.as_ref().to_vec().into());
+        Self {
+            der: der.into(),
+            issuers: issuers.collect(),
+        }
     }
 
     /// The certificate as it was sent.

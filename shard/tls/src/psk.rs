@@ -111,9 +111,7 @@ fn context(
     context.set_session_cache_mode(SslSessionCacheMode::OFF);
     context.set_mode(SslMode::RELEASE_BUFFERS);
     let protocols = settings.protocols.clone();
-    context.set_alpn_select_callback(move |_, offered| {
-        choose_protocol(&protocols, offered).ok_or(AlpnError::ALERT_FATAL)
-    });
+    context.set_alpn_select_callback(move |_, offered| choose_protocol(&protocols, offered));
     context.set_psk_server_callback(move |ssl, identity, key| {
         Ok(look_up_key(&identities, ssl, identity, key))
     });
@@ -130,8 +128,11 @@ fn context(
 pub(crate) fn choose_protocol<'offered>(
     supported: &[String],
     offered: &'offered [u8],
-) -> Option<&'offered [u8]> {
-    supported.iter().find_map(|protocol| {
+) -> Result<&'offered [u8], AlpnError> {
+    if supported.is_empty() {
+        return Err(AlpnError::NOACK);
+    }
+    let chosen = supported.iter().find_map(|protocol| {
         let mut rest = offered;
         while let Some((length, tail)) = rest.split_first() {
             let (name, tail) = tail.split_at_checked(usize::from(*length))?;
@@ -141,7 +142,8 @@ pub(crate) fn choose_protocol<'offered>(
             rest = tail;
         }
         None
-    })
+    });
+    chosen.ok_or(AlpnError::ALERT_FATAL)
 }
 
 /// Writes the key of `identity` to `key`; returns its length, 0 if there is none.

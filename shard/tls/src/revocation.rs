@@ -1,5 +1,6 @@
 //! Checks a verified chain against the CRLs of a listener.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use der::oid::AssociatedOid;
@@ -8,6 +9,7 @@ use webpki::{Cert, Error, VerifiedPath, spki_for_anchor};
 use x509_cert::ext::pkix::KeyUsage;
 
 use crate::CrlSource;
+use crate::chain_serials::Serial;
 use crate::crl::Crl;
 use crate::crl_source::MissingCrls;
 use crate::x509::Fields;
@@ -38,6 +40,8 @@ pub(crate) struct Revocation {
     pub(crate) fetched: Vec<Crl>,
     /// The CRLs to download, if downloads are enabled.
     pub(crate) missing: Option<MissingCrls>,
+    /// The entries of the current CRLs, for checking established connections.
+    pub(crate) revoked: BTreeSet<Serial>,
 }
 
 impl Revocation {
@@ -46,10 +50,14 @@ impl Revocation {
         self.lists().any(|other| other.replaces(list))
     }
 
+    /// The CRLs that have not been replaced.
+    pub(crate) fn current(&self) -> impl Iterator<Item = &Crl> {
+        self.lists().filter(|list| !self.is_replaced(list))
+    }
+
     /// When the first CRL expires that has not been replaced.
     pub(crate) fn valid_until(&self) -> Option<SystemTime> {
-        let current = self.lists().filter(|list| !self.is_replaced(list));
-        let ends = current.filter_map(|list| list.next_update);
+        let ends = self.current().filter_map(|list| list.next_update);
         ends.map(|end| end.to_system_time()).min()
     }
 

@@ -38,7 +38,7 @@ pub struct TlsSettings {
     /// exchange must be named, and serve only clients that can use no other.
     pub suites: Vec<String>,
     /// ALPN protocols in order of preference: `mqtt`, or `http/1.1` for WebSocket. A client that offers only others is
-    /// refused; one without ALPN is accepted.
+    /// refused; one without ALPN is accepted. Empty: ALPN is ignored.
     pub protocols: Vec<String>,
     /// Session resumption with tickets.
     pub tickets: SessionTickets,

@@ -13,6 +13,7 @@ mod suites;
 mod tlcp;
 mod verifier;
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -43,8 +44,8 @@ pub(crate) struct SmListener {
     has_rfc8998: bool,
     /// `None` without an encryption certificate or a TLCP cipher suite.
     tlcp: Option<Arc<TlcpServer>>,
-    /// When the encryption certificate expires, if there is one.
-    pub(crate) encryption_until: Option<SystemTime>,
+    /// The validity period of the encryption certificate, if there is one.
+    pub(crate) encryption_validity: Option<Range<SystemTime>>,
 }
 
 impl SmListener {
@@ -74,7 +75,9 @@ impl SmListener {
         let chain = signing.certificate.key.cert.clone();
         let rfc8998 =
             RustlsContext::sm(&for_sm_clients(settings, sm), signing.certificate, policy)?;
-        let encryption_until = encryption.as_ref().map(|it| it.certificate.until);
+        let encryption_validity = encryption
+            .as_ref()
+            .map(|it| it.certificate.validity.clone());
         let encryption = encryption.filter(|_| !suites.tlcp.is_empty());
         let tlcp = encryption.map(|encryption| TlcpServer {
             certificates: tlcp::certificate_list(&chain, &encryption.certificate.key.cert),
@@ -96,7 +99,7 @@ impl SmListener {
             rfc8998: Arc::new(rfc8998),
             has_rfc8998: suites.has_rfc8998,
             tlcp: tlcp.map(Arc::new),
-            encryption_until,
+            encryption_validity,
         })
     }
 }

@@ -31,7 +31,24 @@ pub(super) fn check(listener: &Listener, findings: &mut Findings<'_>) {
     }
     if let Some(tls) = &listener.ssl_options {
         tls_options(listener, tls, findings);
+        alpn(listener, &tls.alpn_protocols.0, findings);
     }
+}
+
+fn alpn(listener: &Listener, protocols: &[String], findings: &mut Findings<'_>) {
+    let is_disabled = protocols.iter().any(|it| it == "*");
+    let problem = if protocols.iter().any(|it| !(1..=255).contains(&it.len())) {
+        "must list names of 1 to 255 bytes"
+    } else if listener.kind == ListenerKind::Dtls && !protocols.is_empty() {
+        "is not supported with DTLS"
+    } else if is_disabled && listener.kind == ListenerKind::Quic {
+        "can't be `*`, because QUIC requires ALPN: list the protocols"
+    } else if is_disabled && protocols.len() > 1 {
+        "can't combine `*` with other protocols"
+    } else {
+        return;
+    };
+    findings.add(&format!("{}.alpn_protocols", listener.tls_path()), problem);
 }
 
 fn tls_options(listener: &Listener, tls: &SslOptionsConfig, findings: &mut Findings<'_>) {

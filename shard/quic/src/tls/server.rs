@@ -59,14 +59,15 @@ impl AwaitingHello {
 }
 
 impl ServerTls {
-    /// Copies `config`, overriding its ALPN and early data settings.
+    /// Copies `config`, with `mqtt` as its first ALPN protocol and this early data setting.
     pub(crate) fn new(
         config: &rustls::ServerConfig,
         early_data: bool,
     ) -> Result<Self, UnsuitableTls> {
         let suite = initial_suite(config.crypto_provider()).ok_or(UnsuitableTls)?;
         let mut config = config.clone();
-        config.alpn_protocols = vec![PROTOCOL.to_vec()];
+        config.alpn_protocols.retain(|it| it != PROTOCOL);
+        config.alpn_protocols.insert(0, PROTOCOL.to_vec());
         config.max_early_data_size = if early_data { u32::MAX } else { 0 };
         let mut server_order = config.clone();
         server_order.ignore_client_order = true;

@@ -233,16 +233,12 @@ fn peer(tls: &Connection) -> QuicPeer {
         Connection::Client(_) => None,
         Connection::Server(server) => server.server_name().map(Into::into),
     };
-    let (mut certificate, mut resumed_issuers) = (None, None);
-    if let Some([own, issuers @ ..]) = tls.peer_certificates() {
-        certificate = Some(own.as_ref().into());
-        let is_resumed = tls.handshake_kind() == Some(HandshakeKind::Resumed);
-        let issuers = issuers.iter().map(|issuer| issuer.as_ref().into());
-        resumed_issuers = is_resumed.then(|| issuers.collect());
-    }
+    let chain = tls.peer_certificates().unwrap_or_default();
+    let mut certificates = chain.iter().map(|it| Box::<[u8]>::from(it.as_ref()));
     QuicPeer {
         server_name,
-        certificate,
-        resumed_issuers,
+        certificate: certificates.next(),
+        issuers: certificates.collect(),
+        is_chain_resumed: !chain.is_empty() && tls.handshake_kind() == Some(HandshakeKind::Resumed),
     }
 }

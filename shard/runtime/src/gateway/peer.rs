@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use shard_engine::{ConnectionKey, Handover, ListenerId, TransportInfo};
 use shard_table::Key;
-use shard_tls::DtlsSession;
+use shard_tls::{ChainSerials, DtlsSession};
 use wire_message::{Instant, ShardId};
 
 use super::{Candidate, Device, GatewayTransport};
@@ -41,6 +41,8 @@ pub(crate) struct Remote {
     pub(crate) dtls: Option<Box<DtlsSession>>,
     /// The client identity that DTLS has authenticated.
     pub(crate) identity: Option<Box<TransportInfo>>,
+    /// The client's certificate chain, for later CRLs.
+    pub(crate) serials: ChainSerials,
     /// Bytes that the amplification limit still allows; `usize::MAX` once the address is validated.
     pub(crate) credit: usize,
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use shard_quic::{Endpoint, QuicKey, ReadError, StreamId, StreamRead};
+use shard_tls::ChainSerials;
 use wire_message::Instant;
 use wire_mqtt::PacketId;
 
@@ -23,6 +24,8 @@ pub(crate) struct QuicClient {
     pub(crate) stream: Option<StreamId>,
     /// Limits the reading of 0-RTT data until the handshake completes.
     pub(crate) early: Option<Box<FirstPacket>>,
+    /// The client's certificate chain, for later CRLs.
+    pub(crate) serials: ChainSerials,
     /// Why nothing more can be read.
     pub(crate) end_reason: Option<EndReason>,
     /// MQTT output for the control stream, or for dispatch to several streams.
@@ -53,6 +56,7 @@ impl QuicClient {
             quic: Some(quic),
             stream: None,
             early: is_early.then(Box::default),
+            serials: ChainSerials::default(),
             end_reason: None,
             outgoing: Outgoing::default(),
             multi_stream: None,

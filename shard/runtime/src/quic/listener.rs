@@ -173,10 +173,10 @@ impl QuicListener {
     /// Verifies the certificate chain of a resumed session again, because TLS last did so when it issued the ticket.
     /// Other clients always pass.
     pub(crate) fn trusts(&self, peer: &QuicPeer) -> bool {
-        let (Some(leaf), Some(others)) = (&peer.certificate, &peer.resumed_issuers) else {
+        let (Some(leaf), true) = (&peer.certificate, peer.is_chain_resumed) else {
             return true;
         };
-        let others = others.iter().map(|other| &**other);
+        let others = peer.issuers.iter().map(|other| &**other);
         self.tls.verify_resumed(leaf, others).is_ok()
     }
 

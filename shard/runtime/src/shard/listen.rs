@@ -27,7 +27,7 @@ const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 #[derive(Debug, Default)]
 pub(crate) struct Listening {
     /// Transport settings, indexed by listener ID.
-    transports: Vec<Arc<TransportSettings>>,
+    pub(super) transports: Vec<Arc<TransportSettings>>,
     /// The socket of each listener, if it has one here.
     open: Vec<Option<ListenerKey>>,
     /// The listener of each socket, including closed ones, indexed by the driver's key.

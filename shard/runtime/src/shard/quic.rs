@@ -323,12 +323,13 @@ impl Shard {
             Ok(connection) => {
                 debug!(code = "connection_accepted", shard = self.id.0, listener = id.0, peer = %address, ?connection, "Connection accepted");
                 listener.endpoint.retag(quic, client_tag(connection));
+                let mut client = QuicClient::new(listener, quic, early);
                 if let Some(certificate) = &peer.certificate {
-                    let certificate = ClientCertificate::new(certificate);
+                    let certificate = ClientCertificate::new(certificate, &peer.issuers);
+                    client.serials = listener.transport.serials(&certificate);
                     let info: TransportInfo = listener.transport.certificate_info(&certificate);
                     self.engine.set_transport_info(connection, info);
                 }
-                let client = QuicClient::new(listener, quic, early);
                 self.attach_client(connection, client);
             }
             Err(reason) => {

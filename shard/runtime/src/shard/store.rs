@@ -8,7 +8,8 @@ use crate::limits::STORE_EVENTS_PER_TURN_MAX;
 use crate::store::StorePort;
 
 impl Shard {
-    /// Notifies the engine and the store if the wall clock has jumped. At the same interval, all rings are polled.
+    /// Notifies the engine and the store if the wall clock has jumped. At the same interval, all rings are polled,
+    /// and connections are checked against the CRLs.
     pub(super) fn check_wall_clock(&mut self) {
         let (known, due) = self.state.wall;
         if self.state.now < due {
@@ -16,6 +17,7 @@ impl Shard {
         }
         core::hint::cold_path();
         self.rings.activate_all();
+        self.begin_revocation_pass();
         let update = self.clock.wall_update(known);
         self.state.wall = (update.or(known), self.state.now + WALL_CLOCK_CHECK_INTERVAL);
         if let Some(clock) = update {

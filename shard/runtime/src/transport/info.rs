@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use shard_engine::{Certificate, RefusalCause, TlsSuite, TransportInfo};
-use shard_tls::{ClientCertificate, Peer};
+use shard_tls::{ChainSerials, ClientCertificate, Peer};
 use wire_framing::{ProxyAddresses, ProxyHeader, Upgrade};
 
 use super::{CertificateName, Transport, TransportSettings};
@@ -68,6 +68,7 @@ impl Transport {
         }
         if let Some(certificate) = &peer.certificate {
             self.record_identity(self.settings.certificate_info(certificate));
+            self.serials = self.settings.serials(certificate);
         }
         self.update_info(|info| info.tls = TlsSuite::named(peer.suite));
     }
@@ -118,6 +119,13 @@ impl TransportSettings {
     pub(crate) fn certificate_info(&self, certificate: &ClientCertificate) -> TransportInfo {
         let others = certificate.alternative_names();
         self.build_info(|wanted| read(certificate, wanted), others)
+    }
+
+    /// What a connection keeps of its certificate chain.
+    pub(crate) fn serials(&self, certificate: &ClientCertificate) -> ChainSerials {
+        let tls = self.tls.as_ref();
+        tls.map(|it| ChainSerials::new(certificate, &it.current()))
+            .unwrap_or_default()
     }
 
     fn build_info(

@@ -121,7 +121,9 @@ impl DtlsSession {
     #[must_use]
     pub fn certificate(&self) -> Option<ClientCertificate> {
         let der = self.stream.ssl().peer_certificate()?.to_der().ok()?;
-        Some(ClientCertificate::new(&der))
+        let issuers = self.stream.ssl().peer_cert_chain().into_iter().flatten();
+        let issuers: Vec<_> = issuers.filter_map(|it| it.to_der().ok()).collect();
+        Some(ClientCertificate::new(&der, &issuers))
     }
 
     fn advance(&mut self, plain: &mut Vec<Vec<u8>>) -> Result<DtlsState, TlsError> {

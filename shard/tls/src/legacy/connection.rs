@@ -204,5 +204,5 @@ fn verify(
         verifier.log_refusal(&chain[0], reason);
         return Err(refused(reason).into());
     }
-    Ok(Some(ClientCertificate::new(&chain[0])))
+    Ok(Some(ClientCertificate::new(&chain[0], &chain[1..])))
 }

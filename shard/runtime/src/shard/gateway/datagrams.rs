@@ -99,6 +99,7 @@ impl Shard {
             settings: Arc::clone(self.listening.transport(sender.listener)),
             dtls: None,
             identity: None,
+            serials: shard_tls::ChainSerials::default(),
             credit: 0,
         }
     }

@@ -139,13 +139,18 @@ impl Shard {
             return;
         };
         let (sender, settings) = (peer.remote.sender, &peer.remote.settings);
+        let certificate = peer.remote.dtls.as_ref().and_then(|it| it.certificate());
+        let serials = certificate
+            .as_ref()
+            .map(|it| settings.serials(it))
+            .unwrap_or_default();
         let identity = peer.remote.dtls.as_ref().and_then(|session| {
             let by_key = session.identity().map(|it| settings.psk_info(it));
-            by_key.or_else(|| Some(settings.certificate_info(&session.certificate()?)))
+            by_key.or_else(|| Some(settings.certificate_info(certificate.as_ref()?)))
         });
         let identity = identity.map(Box::new);
         if peer.device.is_none() || (identity.is_some() && identity == peer.remote.identity) {
-            peer.remote.identity = identity;
+            (peer.remote.identity, peer.remote.serials) = (identity, serials);
             return;
         }
         let replacement = Remote {
@@ -153,6 +158,7 @@ impl Shard {
             settings: Arc::clone(settings),
             dtls: peer.remote.dtls.take(),
             identity,
+            serials,
             credit: usize::MAX,
         };
         if peer.is_connected {

@@ -49,7 +49,7 @@ impl Shard {
     }
 
     /// Drops a peer with its connection and session.
-    pub(super) fn end_peer(&mut self, key: PeerKey) {
+    pub(in crate::shard) fn end_peer(&mut self, key: PeerKey) {
         let Some(mut peer) = self.remove_peer(key) else {
             return;
         };

@@ -71,7 +71,7 @@ impl Negotiation {
         let suite = choose_suite(server, &hello)?;
         let mut protocols = server.protocols.iter().map(String::as_str);
         let protocol = protocols.find(|own| extensions.protocols.contains(&own.as_bytes()));
-        if protocol.is_none() && !extensions.protocols.is_empty() {
+        if protocol.is_none() && !extensions.protocols.is_empty() && !server.protocols.is_empty() {
             let alert = AlertDescription::NoApplicationProtocol;
             return Err(mismatch(alert, "no ALPN protocol"));
         }
@@ -224,7 +224,7 @@ impl Negotiation {
             return missing(own, "ECDHE needs an encryption certificate of the client");
         }
         self.client = Some(ClientKeys {
-            certificate: ClientCertificate::new(own),
+            certificate: ClientCertificate::new(own, others),
             is_verified: verifier.is_some(),
             signing,
             encryption,
