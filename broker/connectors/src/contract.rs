@@ -55,6 +55,12 @@ pub trait Connector: Sized + Send + Sync + 'static {
     ///
     /// If it fails, the connection is dropped and a new one is made, with back-off.
     async fn check(&self, connection: &Self::Connection) -> Result<(), String>;
+
+    /// Takes over the secrets and certificates of a connector with the same settings, and returns true. A connector
+    /// that returns false is replaced when its files change.
+    fn renew(&self, _fresh: &Self) -> bool {
+        false
+    }
 }
 
 /// Who connects: the parts of a client ID or an object name.

@@ -147,8 +147,8 @@ impl Connector for Kafka {
                 .set("sasl.username", &sasl.username)
                 .set("sasl.password", sasl.password.expose());
         }
-        if Trust::if_enabled(&settings.ssl)?.is_some() {
-            configure_tls(&settings.ssl, &mut config)?;
+        if let Some(trust) = Trust::if_enabled(&settings.ssl)? {
+            configure_tls(&settings.ssl, &trust, &mut config)?;
         }
         Ok(Self {
             config,
@@ -175,7 +175,7 @@ impl Connector for Kafka {
     }
 }
 
-fn configure_tls(ssl: &Tls, config: &mut ClientConfig) -> Result<(), Error> {
+fn configure_tls(ssl: &Tls, trust: &Trust, config: &mut ClientConfig) -> Result<(), Error> {
     if ssl.server_name().is_some() {
         let why = "not supported: each Kafka broker is verified by its own name";
         return Err(Error::new("ssl.server_name_indication", why));
@@ -185,8 +185,12 @@ fn configure_tls(ssl: &Tls, config: &mut ClientConfig) -> Result<(), Error> {
             .set("enable.ssl.certificate.verification", "false")
             .set("ssl.endpoint.identification.algorithm", "none");
     }
+    // OpenSSL's own default is a path of the distribution that built it. librdkafka refuses an empty bundle.
+    let authorities = trust.pem();
+    if !authorities.is_empty() {
+        config.set("ssl.ca.pem", authorities);
+    }
     for (key, pem) in [
-        ("ssl.ca.pem", &ssl.cacertfile),
         ("ssl.certificate.pem", &ssl.certfile),
         ("ssl.key.pem", &ssl.keyfile),
     ] {

@@ -116,6 +116,7 @@ fn cast<T: Any>(value: &dyn Any) -> &T {
 #[async_trait]
 pub(crate) trait AnyConnector: Any + Send + Sync {
     async fn open(&self, identity: &Identity) -> Result<AnyConnection, String>;
+    fn renew_from(&self, fresh: &dyn AnyConnector) -> bool;
     async fn health(&self, connection: &AnyConnection) -> Result<(), String>;
 }
 
@@ -123,6 +124,10 @@ pub(crate) trait AnyConnector: Any + Send + Sync {
 impl<C: Connector> AnyConnector for C {
     async fn open(&self, identity: &Identity) -> Result<AnyConnection, String> {
         Ok(Arc::new(self.connect(identity).await?))
+    }
+
+    fn renew_from(&self, fresh: &dyn AnyConnector) -> bool {
+        self.renew(cast(fresh))
     }
 
     async fn health(&self, connection: &AnyConnection) -> Result<(), String> {

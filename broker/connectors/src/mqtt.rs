@@ -24,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use session::{Session, Sharing};
 pub(crate) use subscriber::Subscriber;
+use tokio::sync::watch;
 use transport::Transport;
 use utoipa::ToSchema;
 use wire_mqtt::{Connect, Version};
@@ -81,6 +82,9 @@ pub(crate) struct MqttSettings {
     /// TLS settings. The schemes `mqtts`, `wss` and `quic` imply `enable`.
     #[serde(default)]
     ssl: Tls,
+    /// ALPN protocols to offer, such as `x-amzn-mqtt-ca`. Default: `mqtt` with QUIC, otherwise none.
+    #[serde(default)]
+    alpn_protocols: Vec<String>,
     #[serde(default, rename = "retry_interval", skip_serializing)]
     _retry_interval: Value,
 }
@@ -113,7 +117,23 @@ enum Protocol {
 #[derive(Clone)]
 pub(crate) struct Mqtt {
     settings: Arc<MqttSettings>,
-    transport: Arc<Transport>,
+    credentials: watch::Sender<Arc<Credentials>>,
+}
+
+/// The settings that may come from files. Each new connection takes the latest.
+struct Credentials {
+    password: Option<Secret>,
+    transport: Transport,
+}
+
+impl Credentials {
+    fn add_to<'a>(&'a self, connect: &Connect<'a>) -> Connect<'a> {
+        let password = self.password.as_ref().map(|it| it.expose().as_bytes());
+        Connect {
+            password: password.filter(|it| !it.is_empty()),
+            ..*connect
+        }
+    }
 }
 
 #[async_trait]
@@ -153,13 +173,24 @@ impl Connector for Mqtt {
         }
         check_ids(&settings.static_clientids).map_err(|why| Error::new("static_clientids", why))?;
         settings.will.as_ref().map(WillSettings::will).transpose()?;
-        let transport = Transport::new(&settings.server, &settings.ssl, settings.keepalive.0)?;
+        let transport = Transport::new(
+            &settings.server,
+            &settings.ssl,
+            &settings.alpn_protocols,
+            settings.keepalive.0,
+        )?;
+        let password = settings.password.take();
+        let credentials = Arc::new(Credentials {
+            password,
+            transport,
+        });
         let connector = Self {
-            transport: Arc::new(transport),
+            credentials: watch::Sender::new(Arc::clone(&credentials)),
             settings: Arc::new(settings),
         };
         let client_id = connector.client_id("", None);
-        let packet = wire_mqtt::Packet::Connect(connector.connect_packet(&client_id, true));
+        let connect = connector.connect_packet(&client_id, true);
+        let packet = wire_mqtt::Packet::Connect(credentials.add_to(&connect));
         let encoded = packet.encode(connector.version(), &mut Vec::new());
         encoded
             .map_err(|error| Error::new("", format!("invalid credentials or prefix: {error}")))?;
@@ -168,6 +199,13 @@ impl Connector for Mqtt {
 
     async fn connect(&self, identity: &Identity) -> Result<Pool, String> {
         Pool::open(self, identity).await
+    }
+
+    /// Open connections stay: closing one would publish its will, and a clean session would miss messages.
+    fn renew(&self, fresh: &Self) -> bool {
+        let credentials = Arc::clone(&fresh.credentials.borrow());
+        self.credentials.send_replace(credentials);
+        true
     }
 
     /// Each connection watches itself with the keep alive.
@@ -235,9 +273,11 @@ impl Mqtt {
     }
 
     async fn open(&self, connect: &Connect<'_>) -> Result<Link, String> {
+        let credentials = Arc::clone(&self.credentials.borrow());
+        let connect = credentials.add_to(connect);
         let link = Box::pin(Link::open(
-            &self.transport,
-            connect,
+            &credentials.transport,
+            &connect,
             self.settings.max_inflight,
         ));
         let limit = self.settings.connect_timeout;
@@ -268,9 +308,9 @@ impl Mqtt {
         format!("{start}{hash:016x}")
     }
 
+    /// The CONNECT without the password, which [`Self::open`] adds.
     fn connect_packet<'a>(&'a self, client_id: &'a str, clean_start: bool) -> Connect<'a> {
         let (settings, version) = (&self.settings, self.version());
-        let password = settings.password.as_ref().map(|it| it.expose().as_bytes());
         let mut connect = Connect {
             is_bridge: settings.bridge_mode && version != Version::V5,
             clean_start,
@@ -281,7 +321,6 @@ impl Mqtt {
                 .try_into()
                 .unwrap_or(u16::MAX),
             username: settings.username.as_deref().filter(|it| !it.is_empty()),
-            password: password.filter(|it| !it.is_empty()),
             ..Connect::new(version, client_id)
         };
         if version == Version::V5 {

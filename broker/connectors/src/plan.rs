@@ -2,6 +2,7 @@
 
 mod document;
 mod fallback;
+mod files;
 mod options;
 #[cfg(test)]
 mod tests;

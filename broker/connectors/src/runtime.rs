@@ -77,7 +77,7 @@ impl Bridges {
             let connector = (Role::Connector, task.connector().header.id.clone());
             let connector = running.units.get(&connector).map(Unit::slot);
             let unit = match old.remove(&key) {
-                Some(unit) if unit.runs(&task, connector.as_ref()) => unit,
+                Some(unit) if unit.continue_as(&task, connector.as_ref()) => unit,
                 previous => {
                     let mut unit = Unit::new(task, connector, previous, &self.host);
                     match &handle {

@@ -43,7 +43,7 @@ impl ManagedRule {
 }
 
 /// The compiled data integration configuration.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Catalog {
     /// The rules by ID, which is the order in which they run.
     pub rules: BTreeMap<String, Arc<ManagedRule>>,
@@ -253,7 +253,9 @@ impl Catalog {
             && self.extensions.is_equivalent(&previous.extensions)
             // Bridges read their certificates and secrets again.
             && self.bridges.iter().chain(&previous.bridges).all(BTreeMap::is_empty)
-            && (self.rules.is_empty() || own.sees_system == other.sees_system && own.listeners == other.listeners)
+            // `$SYS` events name the port of a listener even without rules.
+            && own.listeners == other.listeners
+            && (self.rules.is_empty() || own.sees_system == other.sees_system)
     }
 }
 

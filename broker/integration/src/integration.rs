@@ -222,6 +222,24 @@ impl Integration {
         warnings
     }
 
+    /// Reads the files of a connector, its actions and its sources again, and returns whether they have changed. It must not
+    /// run concurrently with [`Self::apply`].
+    ///
+    /// # Errors
+    ///
+    /// Why a file is unusable. Nothing has changed then.
+    pub async fn reread_connector(&self, id: &str) -> Result<bool, String> {
+        let (current, id) = (self.catalog(), id.to_owned());
+        let reread = move || current.plan.reread(&id).map_err(|error| error.to_string());
+        let Some(plan) = blocking(reread).await? else {
+            return Ok(false);
+        };
+        let mut catalog = Catalog::clone(&self.catalog());
+        catalog.plan = plan;
+        self.apply(catalog, false).await;
+        Ok(true)
+    }
+
     /// Stops the bridges. What they have finished is not sent again after the next start.
     pub async fn stop(&self) {
         self.0.bridges.shutdown();

@@ -115,6 +115,12 @@ impl Client {
         self.version
     }
 
+    /// The Maximum QoS that the broker has announced.
+    #[must_use]
+    pub const fn maximum_qos(&self) -> Qos {
+        self.broker.maximum_qos
+    }
+
     /// The number of outbound QoS 1 and 2 messages that are not fully acknowledged.
     #[must_use]
     pub fn unfinished(&self) -> usize {

@@ -226,8 +226,10 @@ impl Driver {
             qos @ (Qos::AtMostOnce | Qos::AtLeastOnce | Qos::ExactlyOnce) => qos,
         };
         publish.properties.expiry_interval_s = message.expiry_interval_s;
-        self.link
-            .write(|client, now, out| client.publish(&publish, now, out))
+        self.link.write(|client, now, out| {
+            publish.qos = publish.qos.min(client.maximum_qos());
+            client.publish(&publish, now, out)
+        })
     }
 
     fn take_incoming(&mut self) {

@@ -34,7 +34,12 @@ enum Security {
 }
 
 impl Transport {
-    pub(super) fn new(server: &str, ssl: &Tls, keep_alive: Duration) -> Result<Self, Error> {
+    pub(super) fn new(
+        server: &str,
+        ssl: &Tls,
+        alpn: &[String],
+        keep_alive: Duration,
+    ) -> Result<Self, Error> {
         let invalid = |message: &str| Error::new("server", message);
         let (scheme, rest) = server.trim().split_once("://").unwrap_or(("mqtt", server));
         let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
@@ -53,9 +58,13 @@ impl Transport {
             return Err(invalid("only WebSocket takes a path, in printable ASCII"));
         }
         let trust = is_secure.then(|| Trust::from_settings(ssl)).transpose()?;
-        let security = match trust.as_ref().map(Trust::client_config) {
+        let mut config = trust.as_ref().map(Trust::client_config);
+        offer_protocols(config.as_mut(), alpn).map_err(|it| Error::new("alpn_protocols", it))?;
+        let security = match config {
             Some(mut config) if scheme == "quic" => {
-                config.alpn_protocols = vec![b"mqtt".to_vec()];
+                if alpn.is_empty() {
+                    config.alpn_protocols = vec![b"mqtt".to_vec()];
+                }
                 let config = QuicClientConfig::try_from(config);
                 let config = config.map_err(|error| Error::new("ssl", error))?;
                 Security::Quic(Arc::new(config), QuicTimers::new(keep_alive))
@@ -115,4 +124,18 @@ impl Transport {
         let watchdog = timers.watch(connection);
         Ok((Box::new(reader), Box::new(writer), Some(watchdog)))
     }
+}
+
+fn offer_protocols(
+    config: Option<&mut ClientConfig>,
+    names: &[String],
+) -> Result<(), &'static str> {
+    if names.len() > 16 || names.iter().any(|it| !(1..=255).contains(&it.len())) {
+        return Err("expected at most 16 names of 1 to 255 bytes");
+    }
+    if !names.is_empty() {
+        let config = config.ok_or("requires TLS")?;
+        config.alpn_protocols = names.iter().map(|it| it.clone().into_bytes()).collect();
+    }
+    Ok(())
 }

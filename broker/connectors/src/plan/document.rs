@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use super::fallback::Fallback;
+use super::files::{FileHashes, hash_files};
 use super::options::{DeliveryOptions, Fallbacks, General, HealthOptions, IGNORED};
 use crate::Error;
 use crate::contract::Batching;
@@ -29,6 +30,7 @@ pub(crate) struct Header {
     pub(crate) health: HealthOptions,
     /// The settings as given, to detect a change.
     pub(crate) written: Value,
+    pub(crate) files: FileHashes,
     /// The settings with defaults and without secrets.
     pub(crate) shown: Value,
 }
@@ -139,6 +141,7 @@ impl Document {
             enable: general.enable,
             health,
             written: written.clone(),
+            files: hash_files(&rest),
             shown: redacted_json(&general),
         };
         header.shown[OPTIONS] = redacted_json(&health);

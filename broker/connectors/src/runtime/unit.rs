@@ -174,10 +174,13 @@ impl Unit {
         }
     }
 
-    /// Whether it already runs `task`, on `slot` if that is an action or a source.
-    pub(super) fn runs(&self, task: &Task, slot: Option<&Arc<ConnectionSlot>>) -> bool {
-        self.task.header().written == task.header().written
+    /// Continues as `task`, on `slot` if that is an action or a source. Returns false if it must be replaced.
+    pub(super) fn continue_as(&self, task: &Task, slot: Option<&Arc<ConnectionSlot>>) -> bool {
+        let (own, other) = (self.task.header(), task.header());
+        let renew = || matches!(task, Task::Connector(it) if self.slot.plan.connector.renew_from(&*it.connector));
+        own.written == other.written
             && slot.is_none_or(|slot| Arc::ptr_eq(slot, &self.slot))
+            && (renew() || own.files == other.files)
     }
 
     pub(super) fn slot(&self) -> Arc<ConnectionSlot> {

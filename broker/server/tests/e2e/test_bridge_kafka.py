@@ -102,6 +102,15 @@ def test_tls_verifies_the_server(cluster, start):
     bridge.reports("certificate verify failed", "connectors")
 
 
+def test_tls_trusts_the_same_system_cas_as_other_connectors(cluster, start, tmp_path):
+    # OpenSSL by itself finds only files that are named by a hash.
+    (tmp_path / "cas").mkdir()
+    (tmp_path / "cas" / "ca.pem").symlink_to(trust()["ssl.cacertfile"])
+    environment = {"SSL_CERT_DIR": str(tmp_path / "cas")}
+    connector = settings(cluster(tls=True)) | {"ssl.enable": True}
+    producer(lambda text: start(environment=environment, text=text), connector).connected()
+
+
 def test_a_record_goes_through_a_rule_to_a_device_and_is_committed_when_it_is_durable(cluster, start):
     kafka = cluster()
     kafka.produce("commands", b"before the group", key=b"lamp")

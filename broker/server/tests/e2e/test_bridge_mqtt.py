@@ -89,6 +89,23 @@ def test_messages_cross_to_and_from_another_skein(start, scheme):
     cross(broker, remote.client("remote"))
 
 
+@pytest.mark.parametrize(("kind", "accepted"), [("ssl", "x-amzn-mqtt-ca"), ("quic", "x-amzn-mqtt-ca"), ("ssl", "*")])
+def test_a_bridge_offers_its_alpn_protocol_and_lowers_its_qos(start, kind, accepted):
+    port = free_port()
+    limits = {f"listeners.{kind}.default.ssl_options.alpn_protocols": [accepted], "mqtt.max_qos_allowed": 1}
+    broker, hub = start(), start(transports.settings(kind, port) | limits)
+    settings = {"server": f"{kind}://localhost:{port}", "proto_ver": "v5"} | trusted()
+    probe = {"type": "mqtt", "name": "c", "alpn_protocols": ["other"]}
+    assert call(broker, "POST", "/connectors_probe", probe | settings)[0] == (200 if accepted == "*" else 400)
+    connector(broker, "mqtt", settings | {"alpn_protocols": ["x-amzn-mqtt-ca"]})
+    action(broker, "mqtt", {"topic": "up", "qos": "${qos}"})
+    rule(broker, 'SELECT * FROM "up"', "mqtt:a")
+    remote = hub.client("remote")
+    remote.subscribe(("up", 1))
+    broker.client("device").publish("up", "x", 2)
+    assert remote.message().qos == 1
+
+
 def test_properties_and_columns_cross(broker, mosquitto):
     server = f"{HOST}:{mosquitto.port}"
     connector(broker, "mqtt", {"server": server, "proto_ver": "v5"} | LOGIN)
