@@ -11,12 +11,15 @@ use broker_config::Config;
 use broker_config::value::LogFormat;
 use broker_control::write_private;
 
+use crate::file_watch::FileWatch;
+
 /// The currently valid API keys.
 pub(crate) struct ApiKeys {
     local: KeyLine,
     secret: String,
     key_path: PathBuf,
     pub(crate) ring: KeyRing,
+    pub(crate) files: FileWatch,
     /// The users and keys that the configuration itself holds.
     pub(crate) live: LiveConfig,
 }
@@ -34,14 +37,15 @@ impl ApiKeys {
             None,
             random,
         )?;
-        let keys = Self {
+        let mut keys = Self {
             local,
             secret,
             key_path: Path::new(&config.node.data_dir).join(broker_config::API_KEY_FILE),
             ring: KeyRing::default(),
+            files: FileWatch::default(),
             live: LiveConfig::default(),
         };
-        keys.ring.replace(keys.read(config)?);
+        keys.replace(keys.read(config)?);
         keys.live.set_accounts(Accounts::read(config)?);
         Ok(keys)
     }
@@ -51,8 +55,9 @@ impl ApiKeys {
     /// # Errors
     ///
     /// As [`Self::new`].
-    pub(crate) fn read(&self, config: &Config) -> anyhow::Result<Keys> {
+    pub(crate) fn read(&self, config: &Config) -> anyhow::Result<(Keys, FileWatch)> {
         let file = &config.api.key_file;
+        let files = FileWatch::new([file]).with_hashes();
         let text = if file.is_empty() {
             String::new()
         } else {
@@ -61,9 +66,15 @@ impl ApiKeys {
         };
         let keys = Keys::parse(&format!("{}\n{text}", self.local));
         // Line 1 is the local key, which is not in the file.
-        keys.map_err(|(line, problem)| {
+        keys.map(|keys| (keys, files)).map_err(|(line, problem)| {
             anyhow!("`api.key_file`: {file}: line {}: {problem}", line - 1)
         })
+    }
+
+    /// Activates what [`Self::read`] has returned.
+    pub(crate) fn replace(&mut self, (keys, files): (Keys, FileWatch)) {
+        self.ring.replace(keys);
+        self.files = files;
     }
 
     /// Writes the local key and the API address to owner-only files, for the command line.

@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use tracing::{debug, info, warn};
 
 use crate::data_dir::write_atomically;
+use crate::file_watch::Stamp;
 use crate::pki_http;
 
 /// The folder below the data folder.
@@ -37,8 +38,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_hours(1);
 pub(crate) struct OcspTarget {
     /// The file with the certificate and its issuer.
     chain: PathBuf,
-    /// The file's modification time: a new certificate needs a new response.
-    modified: Option<SystemTime>,
+    /// The file's version: a new certificate needs a new response.
+    stamp: Option<Stamp>,
     responder: String,
     /// The cache file for the response.
     pub(crate) file: PathBuf,
@@ -60,17 +61,16 @@ impl OcspTarget {
         let file = format!("{:016x}.der", name.finish());
         Ok(Self {
             chain: chain.to_owned(),
-            modified: None,
+            stamp: None,
             responder: responder.to_owned(),
             file: data_dir.join(FOLDER).join(file),
         })
     }
 
-    /// Records the current modification time of the certificate file.
-    fn with_mtime(self) -> Self {
-        let data = fs::metadata(&self.chain);
+    /// Records the current version of the certificate file.
+    fn with_stamp(self) -> Self {
         Self {
-            modified: data.and_then(|data| data.modified()).ok(),
+            stamp: Stamp::of(&self.chain),
             ..self
         }
     }
@@ -145,7 +145,7 @@ impl OcspFetcher {
         if self.task.is_some() {
             return;
         }
-        let targets: Vec<_> = targets.map(OcspTarget::with_mtime).collect();
+        let targets: Vec<_> = targets.map(OcspTarget::with_stamp).collect();
         self.known.retain(|known, _| targets.contains(known));
         let now = SystemTime::now();
         let is_due =

@@ -11,8 +11,10 @@ mod shared;
 #[cfg(test)]
 mod tests;
 mod values;
+mod watcher;
 
 use core::mem;
+use core::time::Duration;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -27,17 +29,23 @@ use broker_integration::{Catalog, Integration};
 use shard_runtime::{BoundListener, ListenerPlan, Listeners};
 use tokio::signal::unix::Signal;
 use tokio::sync::mpsc;
+use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
 pub(crate) use self::engine_settings::EngineSettings;
 use self::report::{Report, changed_listeners};
+use self::watcher::Watcher;
 use crate::access::Access;
 use crate::api_keys::ApiKeys;
+use crate::file_watch::{FileWatch, POLL_INTERVAL};
 use crate::ocsp::OcspFetcher;
 use crate::revocation_lists::CrlFetcher;
 use crate::run::alarm_limits;
-use crate::transports::{Certificates, POLL_INTERVAL, transports};
+use crate::transports::{Certificates, transports};
 use crate::{access, cluster, data_dir, environment, logging, startup_log, telemetry};
+
+/// How often ticket keys, downloads and stopped listeners are attended to.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The reloadable state of a running broker.
 pub(crate) struct Reload {
@@ -61,6 +69,7 @@ pub(crate) struct Reload {
     integration: Integration,
     ocsp_fetcher: OcspFetcher,
     crl_fetcher: CrlFetcher,
+    watcher: Watcher,
     /// None while they are being changed.
     listeners: Option<Listeners>,
     /// Whether the broker was started without a cluster.
@@ -115,6 +124,7 @@ impl Reload {
             integration,
             ocsp_fetcher: OcspFetcher::default(),
             crl_fetcher: CrlFetcher::default(),
+            watcher: Watcher::default(),
             listeners,
             is_standalone: loaded.config.cluster.key_file.is_empty(),
             shared: None,
@@ -125,7 +135,7 @@ impl Reload {
         }
     }
 
-    /// Watches certificate files, and serves SIGHUP and configuration requests from the API.
+    /// Watches credential files, and serves SIGHUP and configuration requests from the API.
     pub(crate) async fn run(
         mut self,
         control: &Control,
@@ -136,16 +146,15 @@ impl Reload {
         control.broker().set_streams(streams).await;
         self.broker = Some(control.broker());
         tokio::spawn(control.broker().watch_streams());
-        let mut ticker = tokio::time::interval(POLL_INTERVAL);
+        let mut ticker = tokio::time::interval(MAINTENANCE_INTERVAL);
+        let mut polls = tokio::time::interval(POLL_INTERVAL);
+        polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
+                _ = polls.tick() => Box::pin(self.watch_files(control)).await,
                 _ = ticker.tick() => {
                     self.certificates.rotate_ticket_keys().await;
                     self.ocsp_fetcher.poll(self.certificates.ocsp_targets()).await;
-                    if self.certificates.renew(false) {
-                        self.change_cluster(control);
-                    }
-                    control.set_certificates(self.certificates.expiry_times());
                     self.crl_fetcher.poll(self.certificates.crl_caches()).await;
                     self.certificates.write_secrets();
                     self.close_drained_listeners().await;
@@ -241,8 +250,15 @@ impl Reload {
     }
 
     /// Loads the API keys; `None` if they need no reload.
-    fn read_keys(&self, config: &Config, reread: Reread) -> anyhow::Result<Option<Keys>> {
-        let is_read = reread == Reread::Always || config.api.key_file != self.config.api.key_file;
+    fn read_keys(
+        &self,
+        config: &Config,
+        reread: Reread,
+    ) -> anyhow::Result<Option<(Keys, FileWatch)>> {
+        let is_watched = |it: &Config| it.authentication_settings.watch_files;
+        let is_read = reread == Reread::Always
+            || config.api.key_file != self.config.api.key_file
+            || is_watched(config) != is_watched(&self.config);
         is_read.then(|| self.api_keys.read(config)).transpose()
     }
 
@@ -261,7 +277,7 @@ impl Reload {
     async fn reload(&mut self, control: &Control) -> anyhow::Result<Report> {
         // A key that was deleted from its file is revoked even if the rest fails, which also reports an error here.
         if let Ok(keys) = self.api_keys.read(&self.config) {
-            self.api_keys.ring.replace(keys);
+            self.api_keys.replace(keys);
         }
         let (file, changes) = (self.file.clone(), self.read_changes()?);
         let load = move || broker_config::load_changed(file.as_deref(), &changes, environment());
@@ -337,11 +353,9 @@ impl Reload {
         self.api_keys.live.set_access_lists(access_lists);
         self.certificates = certificates;
         (self.config, self.written) = (config, written);
-        let former = mem::replace(&mut self.access, access);
-        self.activate_access(control).await;
-        retire_access(former, self.access.clone());
+        self.replace_access(access, control).await;
         if let Some(api_keys) = api_keys {
-            self.api_keys.ring.replace(api_keys);
+            self.api_keys.replace(api_keys);
         }
         self.certificates.rotate_ticket_keys().await;
         report.notes = self.integration.apply(catalog, is_explicit).await;
@@ -416,6 +430,12 @@ impl Reload {
         let (config, certificates) = (&self.config, self.certificates.cluster());
         let tls = cluster::tls(config, certificates);
         control.change_cluster(cluster::discovery(config), config.node.weight, tls);
+    }
+
+    async fn replace_access(&mut self, access: Access, control: &Control) {
+        let former = mem::replace(&mut self.access, access);
+        self.activate_access(control).await;
+        retire_access(former, self.access.clone());
     }
 
     /// Activates [`Self::access`].

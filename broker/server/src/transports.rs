@@ -10,7 +10,7 @@ mod ticket_keys;
 mod tls_settings;
 
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context as _;
 use broker_config::value::{AccessRule, CertificateName, List};
@@ -18,6 +18,7 @@ use broker_config::{
     ApiConfig, ClusterConfig, Config, Listener, ListenerKind, QuicOptionsConfig, SslOptionsConfig,
     WebSocketConfig,
 };
+use broker_control::Expiry;
 use shard_runtime::{AccessRules, SharedDtls, SharedTls, TransportSettings, WebSocketTransport};
 use shard_tls::{
     CertificateFiles, SessionTickets, Staple, TicketKeyring, TlsAcceptor, TlsSettings,
@@ -26,6 +27,7 @@ use shard_tls::{
 use tracing::{info, warn};
 use wire_framing::{Origins, WebSocketSettings};
 
+use crate::file_watch::FileWatch;
 use crate::ocsp::OcspTarget;
 use crate::revocation_lists;
 pub(crate) use check::problems;
@@ -33,15 +35,11 @@ use fetched::fetched_staples;
 use ticket_keys::StoredKeyring;
 use tls_settings::{password_file, peer_settings, tls_settings};
 
-/// How long before a certificate expires the warnings start. Automatic renewal usually happens a
-/// month before.
+/// How long before a long-lived certificate expires the warnings start.
 const EXPIRY_NOTICE: Duration = Duration::from_hours(14 * 24);
 
 /// Time between expiry warnings.
 const WARNING_INTERVAL: Duration = Duration::from_hours(24);
-
-/// How often certificate files are checked for changes.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The pseudo listener name of the API.
 const API: &str = "api";
@@ -70,8 +68,7 @@ struct Watched {
     tls: SharedTls,
     /// The acceptor of a DTLS listener, built from the same files.
     dtls: Option<SharedDtls>,
-    /// The modification time of each file.
-    mtimes: Vec<Option<SystemTime>>,
+    files: FileWatch,
     /// Certificates whose OCSP responses are fetched.
     ocsp_targets: Vec<OcspTarget>,
     /// When the last expiry warning was logged.
@@ -273,11 +270,14 @@ impl Certificates {
         self.tickets.rotate(&lifetimes).await;
     }
 
-    /// The earliest certificate expiry of each listener.
-    pub(crate) fn expiry_times(&self) -> Vec<(Box<str>, SystemTime)> {
-        let end =
-            |it: &Watched| Some((it.listener.as_str().into(), it.tls.current().valid_until()?));
-        self.watched.iter().filter_map(end).collect()
+    /// The validity periods of all certificates and CRL files.
+    pub(crate) fn expiries(&self) -> Vec<Expiry> {
+        self.watched.iter().flat_map(Watched::expiries).collect()
+    }
+
+    /// The files of each listener.
+    pub(crate) fn files(&self) -> impl Iterator<Item = (&str, &FileWatch)> {
+        self.watched.iter().map(|it| (&*it.listener, &it.files))
     }
 
     /// The certificates that need OCSP responses.
@@ -291,10 +291,12 @@ impl Certificates {
     pub(crate) fn renew(&mut self, all: bool) -> bool {
         let (now, mut has_cluster) = (SystemTime::now(), false);
         for watched in &mut self.watched {
-            let mtimes = mtimes(&watched.settings);
+            if all {
+                watched.files = FileWatch::new(watched.settings.files());
+            }
             let end = watched.tls.current().staples_until();
-            if all || mtimes != watched.mtimes || end.is_some_and(|end| end < now) {
-                watched.mtimes = mtimes;
+            let is_stale = end.is_some_and(|end| end < now) && watched.files.problem().is_none();
+            if all || watched.files.poll(Instant::now()) || is_stale {
                 watched.renew();
                 has_cluster |= watched.listener == CLUSTER;
             }
@@ -311,8 +313,7 @@ impl Watched {
         settings: TlsSettings,
         former: Option<&Self>,
     ) -> Result<Self, TlsSettingsError> {
-        // Take the times first, so that a concurrent write triggers another reload.
-        let mtimes = mtimes(&settings);
+        let files = FileWatch::new(settings.files());
         let now = SystemTime::now();
         let acceptor = match former {
             Some(former) => former.reload(&settings, now),
@@ -326,10 +327,23 @@ impl Watched {
             settings,
             tls: SharedTls::new(acceptor),
             dtls: None,
-            mtimes,
+            files,
             ocsp_targets: Vec::new(),
             warned_at: None,
         })
+    }
+
+    fn expiries(&self) -> Vec<Expiry> {
+        let tls = self.tls.current();
+        let expiry = |is_crl, validity| Expiry {
+            listener: self.listener.as_str().into(),
+            is_crl,
+            validity,
+        };
+        let certificates = tls.certificate_validities().map(|it| expiry(false, it));
+        certificates
+            .chain(tls.crl_validities().map(|it| expiry(true, it)))
+            .collect()
     }
 
     /// Warns once a day about a certificate that has expired or soon will.
@@ -337,10 +351,13 @@ impl Watched {
         let has_warned = self
             .warned_at
             .is_some_and(|warned_at| warned_at + WARNING_INTERVAL > now);
-        let end = self.tls.current().valid_until();
-        if let Some(end) = end.filter(|end| *end < now + EXPIRY_NOTICE && !has_warned) {
+        let near = self
+            .expiries()
+            .into_iter()
+            .filter(|it| !it.is_crl && it.is_near(now, EXPIRY_NOTICE));
+        if !has_warned && let Some(left) = near.map(|it| it.left(now)).min() {
             self.warned_at = Some(now);
-            let hours_left = end.duration_since(now).unwrap_or_default().as_secs() / 3600;
+            let hours_left = left.as_secs() / 3600;
             warn!(
                 code = "certificate_expires",
                 listener = self.listener,
@@ -364,11 +381,12 @@ impl Watched {
         current.reload(&settings, now)
     }
 
-    fn renew(&self) {
+    fn renew(&mut self) {
         let read = self.reload(&self.settings, SystemTime::now());
         match read.and_then(|acceptor| self.renew_dtls(acceptor)) {
             Ok(acceptor) => {
                 warn_of_staples(&self.listener, &acceptor);
+                self.files.record(None, Instant::now());
                 self.write_secrets();
                 self.tls.replace(acceptor);
                 info!(
@@ -378,6 +396,9 @@ impl Watched {
                 );
             }
             Err(error) => {
+                if !self.files.record(Some(&error.to_string()), Instant::now()) {
+                    return;
+                }
                 warn!(code = "certificates_refused", listener = self.listener, %error, "Changed certificates can't be used; the previous \
                  ones stay in use");
             }
@@ -391,16 +412,6 @@ fn warn_of_staples(listener: &str, acceptor: &TlsAcceptor) {
         let file = path.display();
         warn!(code = "ocsp_unusable", listener, %file, %error, "An OCSP response is unusable and is not stapled");
     }
-}
-
-/// The modification time of each TLS file; `None` if it is missing.
-fn mtimes(settings: &TlsSettings) -> Vec<Option<SystemTime>> {
-    let changed = |path: &Path| {
-        std::fs::metadata(path)
-            .and_then(|data| data.modified())
-            .ok()
-    };
-    settings.files().into_iter().map(changed).collect()
 }
 
 fn access_rules(List(rules): &List<AccessRule>) -> AccessRules {

@@ -6,6 +6,7 @@
 mod client_outcomes;
 mod conditions;
 mod damage;
+mod expiry;
 mod failure_rates;
 mod severity;
 mod table;
@@ -34,6 +35,7 @@ use crate::sync::locked;
 pub(crate) use client_outcomes::{client_outcomes, find_example};
 pub use conditions::AlarmLimits;
 pub(crate) use conditions::Observation;
+pub use expiry::Expiry;
 pub use failure_rates::Outcomes;
 pub(crate) use failure_rates::{FailureRate, FailureRates};
 pub use severity::Severity;
@@ -51,7 +53,7 @@ pub(crate) struct Alarms {
     /// `None` disables alarms.
     limits: Mutex<Option<AlarmLimits>>,
     table: Arc<Mutex<AlarmTable>>,
-    certificates: Mutex<Vec<(Box<str>, SystemTime)>>,
+    certificates: Mutex<Vec<Expiry>>,
     /// The machine's metrics at the previous check.
     machine: Mutex<MachineMetrics>,
     damage: DataLossReports,
@@ -90,8 +92,13 @@ impl Alarms {
     }
 
     /// Records when the listeners' certificates expire.
-    pub(crate) fn set_certificates(&self, expiries: Vec<(Box<str>, SystemTime)>) {
+    pub(crate) fn set_certificates(&self, expiries: Vec<Expiry>) {
         *locked(&self.certificates) = expiries;
+    }
+
+    /// What [`Self::set_certificates`] has recorded.
+    pub(crate) fn certificates(&self) -> Vec<Expiry> {
+        locked(&self.certificates).clone()
     }
 
     /// Records another component's problem, or clears it with `None`.

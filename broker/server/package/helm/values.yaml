@@ -17,6 +17,9 @@ clusterDomain: cluster.local
 config: |
   authentication = [{ backend = built_in_database }]
 
+# Apply changed user, ACL, ban and API key files, such as those of a mounted Secret. Sets `authentication_settings.watch_files`.
+watchFiles: true
+
 # Kubernetes refuses a change of these after the installation.
 persistence:
   size: 10Gi

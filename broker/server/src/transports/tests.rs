@@ -30,7 +30,7 @@ fn an_expired_certificate_allows_startup_but_never_replaces_a_valid_one() {
     ];
     let config = broker_config::load(None, files).unwrap().config;
     let (_, mut certificates) = transports(&config, None).unwrap();
-    let end = |certificates: &Certificates| certificates.expiry_times()[0].1;
+    let end = |certificates: &Certificates| certificates.expiries()[0].validity.end;
     assert!(end(&certificates) < SystemTime::now());
     certify(folder.path(), 2100);
     certificates.renew(true);

@@ -65,7 +65,10 @@ pub(super) fn tls_settings(
         },
         versions: options.versions.0.iter().copied().map(version).collect(),
         suites: options.ciphers.0.clone(),
-        protocols: vec![protocol.to_owned()],
+        protocols: match options.alpn_protocols.0.as_slice() {
+            [any] if any == "*" => Vec::new(),
+            others => [&[protocol.to_owned()], others].concat(),
+        },
         tickets: match options.session_tickets {
             TicketKeys::Disabled => SessionTickets::Off,
             TicketKeys::KeyFile => SessionTickets::KeyFile {

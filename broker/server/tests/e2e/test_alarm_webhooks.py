@@ -186,6 +186,7 @@ def test_a_missing_url_file_blocks_no_other_change(broker, chat, tmp_path):
     file = tmp_path / "url"
     file.write_text(chat.url("ops"))
     add(broker, chat, "ops", url=f"file://{file}")
+    broker.expect_log("files_refused")
     file.unlink()
     ok(broker, "PUT", "/configs", {"alarms.cpu": 99})
     ok(broker, "POST", f"{WEBHOOKS}/ops/test")

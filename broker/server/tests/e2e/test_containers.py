@@ -131,6 +131,13 @@ def test_labels_do_not_change_immutable_fields(tmp_path):
     assert stateful.items() <= default.items()
 
 
+def test_the_chart_watches_files_unless_that_is_turned_off(tmp_path):
+    variable = {"name": "SKEIN__AUTHENTICATION_SETTINGS__WATCH_FILES", "value": "true"}
+    for options in ([], ["--set", "watchFiles=false"]):
+        pod = render(tmp_path, *options)["StatefulSet", "skein"]["spec"]["template"]["spec"]
+        assert (variable in pod["containers"][0]["env"]) == (not options)
+
+
 @pytest.mark.parametrize("version, field", [("1.34.3", "spec.nodeName"), ("1.35.0-vendor.1", ZONE)])
 def test_the_rack_is_the_zone_where_kubernetes_labels_pods_with_it(tmp_path, version, field):
     pod = render(tmp_path, "--kube-version", version)["StatefulSet", "skein"]["spec"]["template"]["spec"]

@@ -424,6 +424,7 @@ def test_a_missing_file_delays_no_revocation(start, tmp_path, closed):
     broker = start({"api.key_file": str(keys), "connectors.mqtt.c": connector})
     broker.expect_log("config_refused")
     stored = make_key(broker, "stored")
+    broker.expect_log("files_refused")
     password.unlink()
     keys.write_text("# none\n")
     assert call(broker, "PUT", "/config/reload")[0] == 409

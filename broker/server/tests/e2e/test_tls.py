@@ -8,9 +8,12 @@ import ssl
 import subprocess
 import sys
 import time
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
 import transports
 import wire
@@ -105,6 +108,11 @@ def test_the_certificate_is_the_one_for_the_name(start, tmp_path):
     subject = ["-subj", "/CN=other", "-addext", "subjectAltName=DNS:other.example,DNS:*.wild.example"]
     command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "10"]
     subprocess.run([*command, "-keyout", key, "-out", chain, *subject], check=True, capture_output=True, timeout=DEADLINE)
+    # The warning begins in the last quarter of the lifetime.
+    fresh = x509.load_pem_x509_certificate(chain.read_bytes())
+    aged = x509.CertificateBuilder(fresh.issuer, fresh.subject, extensions=list(fresh.extensions)).public_key(fresh.public_key()).serial_number(1)
+    aged = aged.not_valid_before(fresh.not_valid_before_utc - timedelta(days=80)).not_valid_after(fresh.not_valid_after_utc)
+    chain.write_bytes(aged.sign(load_pem_private_key(key.read_bytes(), None), fresh.signature_hash_algorithm).public_bytes(Encoding.PEM))
     own = {"certfile": str(certificates() / "server.pem"), "keyfile": str(certificates() / "server.key")}
     tls = Tls(start, own | {"sni": [{"certfile": str(chain), "keyfile": str(key)}]})
     tls.broker.expect_log("A certificate is about to expire")

@@ -11,7 +11,8 @@ use std::time::SystemTime;
 use shard_engine::Counters;
 use store_model::StoreState;
 
-use crate::cluster::{ClusterView, MemberState};
+use super::Expiry;
+use crate::cluster::{ClusterView, MemberState, PartitionsView};
 use crate::monitoring::history::difference::store_latency;
 use crate::process::MachineMetrics;
 use crate::shards::Snapshot;
@@ -103,11 +104,11 @@ pub(crate) struct Observation<'a> {
 
 /// Evaluates every condition. One that is unknown is neutral, and one that is absent counts as good.
 ///
-/// `machines` holds the previous and current machine metrics, and `certificates` the expiry time for each listener.
+/// `machines` holds the previous and current machine metrics, and `certificates` the listeners' certificates and CRLs.
 pub(super) fn conditions(
     observation: &Observation<'_>,
     machines: (MachineMetrics, MachineMetrics),
-    certificates: &[(Box<str>, SystemTime)],
+    certificates: &[Expiry],
     limits: &AlarmLimits,
 ) -> Vec<Condition> {
     let mut all = machine(observation.now, machines, limits);
@@ -336,7 +337,7 @@ fn overload(observation: &Observation<'_>) -> Condition {
     Condition::new("shard_overloaded", state, message).with("refused", refused)
 }
 
-/// One condition for each backend and each other node, and one for missing replicas.
+/// One condition for each backend and each other node, and those of the partitions.
 fn dependencies(observation: &Observation<'_>) -> Vec<Condition> {
     let backends = observation.now.backends.iter().map(|(name, metrics)| {
         let message = format!("{name} is not responding: clients that depend on it can't connect");
@@ -353,32 +354,47 @@ fn dependencies(observation: &Observation<'_>) -> Vec<Condition> {
         Condition::new(name, State::of(member.state == MemberState::Down), message)
     });
     let partitions = observation.cluster.and_then(|it| it.partitions.as_ref());
-    let copies = partitions.map(|it| {
-        let count = it.under_replicated as u64;
-        let message = format!("{count} of {} partitions are under-replicated; each has at least {} of {} copies in sync", it.count, it.in_sync_min, it.replicas);
-        let condition =
-            Condition::new("partitions_under_replicated", State::of(count > 0), message);
-        condition.with("partitions", count).with("in_sync", it.in_sync_min as u64).with("replicas", it.replicas as u64).sustained()
-    });
+    let copies = partitions.into_iter().flat_map(replication);
     backends.chain(nodes).chain(copies).collect()
 }
 
-fn expiring(
-    certificates: &[(Box<str>, SystemTime)],
-    now: SystemTime,
-    limits: &AlarmLimits,
-) -> Vec<Condition> {
-    let condition = |(listener, end): &(Box<str>, SystemTime)| {
-        let left = end.duration_since(now).unwrap_or_default();
-        let hours = left.as_secs() / 3600;
-        let message = format!(
-            "the certificate of {listener} expires in {hours} hours; clients will then reject it"
-        );
-        let state = State::of(left < limits.certificate_expiry);
-        let name = format!("certificate_expires/{listener}");
-        Condition::new(name, state, message).with("hours_left", hours)
+fn replication(view: &PartitionsView) -> [Condition; 3] {
+    let PartitionsView { count, replicas, in_sync_min, under_replicated, unavailable, .. } = *view;
+    let racks = view.too_few_racks.unwrap_or(replicas);
+    [
+        Condition::new("partitions_under_replicated", State::of(under_replicated > 0), format!("{under_replicated} of {count} partitions are under-replicated; each has at least {in_sync_min} of {replicas} copies in sync"))
+        .with("partitions", under_replicated as u64).with("in_sync", in_sync_min as u64).with("replicas", replicas as u64),
+        Condition::new("partitions_unavailable", State::of(unavailable > 0), format!("{unavailable} of {count} partitions are out of service; their sessions, and messages for them, are refused"))
+        .with("partitions", unavailable as u64).with("count", count as u64),
+        Condition::new("too_few_racks", State::of(view.too_few_racks.is_some()), format!("copies of a partition share a rack: the nodes are in {racks}, and should be in {replicas} (`node.rack`)"))
+        .with("racks", racks as u64).with("replicas", replicas as u64),
+    ].map(Condition::sustained)
+}
+
+fn expiring(certificates: &[Expiry], now: SystemTime, limits: &AlarmLimits) -> Vec<Condition> {
+    let is_near = |it: &&Expiry| it.is_near(now, limits.certificate_expiry);
+    let mut near: Vec<_> = certificates.iter().filter(is_near).collect();
+    near.sort_by_key(|it| (&it.listener, it.is_crl, it.validity.end));
+    near.dedup_by_key(|it| (&it.listener, it.is_crl));
+    let condition = |expiry: &Expiry| {
+        let (listener, hours) = (&expiry.listener, expiry.left(now).as_secs() / 3600);
+        let (code, what, effect) = if expiry.is_crl {
+            (
+                "crl_expires",
+                "a CRL",
+                "the certificates of its CA will then be refused",
+            )
+        } else {
+            (
+                "certificate_expires",
+                "the certificate",
+                "clients will then reject it",
+            )
+        };
+        let message = format!("{what} of {listener} expires in {hours} hours; {effect}");
+        Condition::new(format!("{code}/{listener}"), State::Bad, message).with("hours_left", hours)
     };
-    certificates.iter().map(condition).collect()
+    near.into_iter().map(condition).collect()
 }
 
 #[cfg(test)]

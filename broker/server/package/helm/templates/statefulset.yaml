@@ -74,6 +74,11 @@ spec:
             # The broker creates this folder for its own user only, whatever mode the volume has.
             - name: SKEIN__NODE__DATA_DIR
               value: /var/lib/skein/data
+            {{- if .Values.watchFiles }}
+            # Not in the ConfigMap, which pods of an older version also read during an upgrade.
+            - name: SKEIN__AUTHENTICATION_SETTINGS__WATCH_FILES
+              value: "true"
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

@@ -109,7 +109,12 @@ fn evaluate(change: impl FnOnce(&mut Sampled)) -> Vec<(String, State)> {
     };
     let end = SystemTime::UNIX_EPOCH + Duration::from_hours(2000);
     let machines = (MachineMetrics::default(), now.machine);
-    let all = conditions(&observation, machines, &[("ssl:a".into(), end)], &LIMITS).into_iter();
+    let expiry = Expiry {
+        listener: "ssl:a".into(),
+        is_crl: false,
+        validity: SystemTime::UNIX_EPOCH..end,
+    };
+    let all = conditions(&observation, machines, &[expiry], &LIMITS).into_iter();
     let unhealthy = all.filter(|condition| condition.state != State::Good);
     unhealthy.map(|it| (it.name.into(), it.state)).collect()
 }
