@@ -115,6 +115,7 @@ fn check_request(client: &str, username: &str, password: Option<&str>) {
         certificate: None,
         listener: "tcp:default",
         zone: "",
+        mountpoint: "",
     };
     let Some(request) = TEMPLATE.fill(&inputs) else {
         return;

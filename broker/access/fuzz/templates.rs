@@ -80,6 +80,7 @@ fn inputs(name: &str) -> TemplateValues<'_> {
         certificate: None,
         listener: "tcp:default",
         zone: "",
+        mountpoint: "",
     }
 }
 

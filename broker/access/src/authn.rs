@@ -3,6 +3,7 @@
 mod attributes;
 mod backoff;
 mod chain;
+mod claim_values;
 mod expression;
 mod fingerprint;
 mod scram;
@@ -14,6 +15,7 @@ pub use self::chain::{
     Authenticator, Chain, Check, Checks, Decider, Link, Passwords, Progress, ScramServer, Step,
     UserSource,
 };
+pub use self::claim_values::ClaimAttribute;
 pub use self::expression::{Expression, ExpressionError};
 pub use self::fingerprint::{Fingerprint, FingerprintKey};
 pub use self::token::{TokenSettings, Tokens};

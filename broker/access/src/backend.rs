@@ -15,7 +15,7 @@ mod scram;
 mod sql;
 mod template;
 
-use shard_engine::{AclRequest, Grant, OwnedPrincipal};
+use shard_engine::{AclRequest, Grant, OwnedPrincipal, Placeholders};
 
 use crate::acl::Effect;
 use crate::credentials::{AuthContext, AuthRequest, Decoy, Outcome, Password, Refusal};
@@ -26,7 +26,7 @@ pub use mongo::{MongoRequest, MongoTemplate};
 pub use query::{QueryError, QueryTemplate, Request};
 pub use record::{ReplyError, Row};
 pub use redis::{RedisRequest, RedisTemplate};
-pub use reply::{Answer, StoredUser, read_answer};
+pub use reply::{Answer, StoredUser, read_answer, read_form_answer};
 pub use request::{HttpRequest, Method, RequestError, RequestSettings, RequestTemplate};
 pub use sql::{Dialect, SqlRequest, SqlTemplate};
 pub use template::{Purpose, TemplateError, TemplateValues};
@@ -84,6 +84,7 @@ impl BackendQuery {
             certificate: auth.certificate,
             listener: auth.listener,
             zone: auth.zone,
+            mountpoint: "",
         };
         self.template.fill(&inputs).ok_or(Outcome::Ignore)
     }
@@ -161,6 +162,18 @@ impl BackendQuery {
         acl_request: &AclRequest,
     ) -> Result<Request, Option<Effect>> {
         let principal = client.principal();
+        let attributes = principal.grant.map(|grant| &grant.attributes);
+        // A request holds one value. Skipping the source would also skip its deny rules.
+        if attributes.is_some_and(|it| self.template.uses_list(it)) {
+            return Err(Some(Effect::Deny));
+        }
+        let placeholders = Placeholders {
+            client: principal.client,
+            username: principal.username.unwrap_or_default(),
+            peer: client.peer,
+            grant: principal.grant,
+        };
+        let mountpoint = placeholders.fill(self.template.mountpoint(principal.listener));
         let inputs = TemplateValues {
             client: principal.client,
             // An unverified user name must not select a user's rules.
@@ -168,10 +181,11 @@ impl BackendQuery {
             password: None,
             peer: client.peer,
             acl_request: Some(acl_request),
-            attributes: principal.grant.map(|grant| &grant.attributes),
+            attributes,
             certificate: principal.certificate(),
             listener: principal.listener,
             zone: principal.zone,
+            mountpoint: &mountpoint,
         };
         let request = self.template.fill(&inputs);
         // A database has no rules for a client that lacks the lookup key. HTTP fails closed.

@@ -86,6 +86,7 @@ fn inputs<'a>(name: &'a str, acl_request: Option<&'a AclRequest>) -> TemplateVal
         certificate: None,
         listener: "tcp:default",
         zone: "",
+        mountpoint: "",
     }
 }
 

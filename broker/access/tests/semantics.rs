@@ -156,7 +156,7 @@ proptest! {
         client in name(),
         username in prop::option::of(name()),
         is_user in any::<bool>(),
-        attribute in name(),
+        attribute in prop::collection::vec(name(), 1..4),
         certificate in prop::option::of(name()),
         zone in name(),
         topic in prop::sample::select(all_topics()),
@@ -166,7 +166,7 @@ proptest! {
     ) {
         let mut grant = Grant::default();
         // An empty value leaves the attribute unset.
-        grant.attributes.set("t", attribute);
+        grant.attributes.set_list("t", &attribute);
         grant.certificate = certificate.map(|name| {
             let (common_name, subject) = (name.into(), name.into());
             Arc::new(Certificate { common_name, subject, ..Certificate::default() })

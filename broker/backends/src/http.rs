@@ -1,12 +1,12 @@
 //! The HTTP driver.
 
 use core::time::Duration;
-use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use std::io;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use broker_access::{Answer, HttpRequest, KeySet, Request, read_answer};
+use broker_access::{Answer, HttpRequest, KeySet, Request, read_answer, read_form_answer};
 use broker_net::describe;
 use broker_net::http::{client_builder, is_closed, read_body};
 use reqwest::{Client, Error, RequestBuilder, Response};
@@ -66,14 +66,19 @@ impl Driver for Http {
         let response = self.exchange(request).await;
         if is_for_keys {
             // Clients cannot influence a JWKS response, so an unusable one counts as an outage.
-            let (status, body) = response.map_err(|error| Failure::Transport(error.to_string()))?;
+            let (status, body, _) =
+                response.map_err(|error| Failure::Transport(error.to_string()))?;
             let keys = KeySet::parse(&body).filter(|_| status == 200);
             let keys = keys.map(|keys| Answer::Keys(Arc::new(keys)));
             return keys.ok_or(Failure::Unavailable(status));
         }
-        let (status, body) = response?;
+        let (status, body, is_form) = response?;
         if let Some(scram) = scram.filter(|_| status == 200) {
             return Ok(scram.read(&body)?);
+        }
+        // Some servers label JSON with the content type of the request.
+        if is_form && status == 200 && !body.trim_ascii_start().starts_with(b"{") {
+            return Ok(read_form_answer(&body)?);
         }
         read_answer(status, &body)?.ok_or(match status {
             408 | 429 | 502..=504 => Failure::Unavailable(status),
@@ -93,15 +98,19 @@ impl Http {
         })
     }
 
-    /// Returns the status and body of the response.
-    async fn exchange(&self, request: &HttpRequest) -> Result<(u16, Vec<u8>), Failure> {
+    /// Returns the status and body of the response, and whether its content type is that of a form.
+    async fn exchange(&self, request: &HttpRequest) -> Result<(u16, Vec<u8>, bool), Failure> {
         let mut response = self.send(|pool| build_request(pool, request)).await?;
         let mut body = Vec::new();
         read_body(&mut response, &mut body, BODY_BYTES_MAX + 1).await?;
         if body.len() > BODY_BYTES_MAX {
             return Err(Failure::Refused("the response is too large".to_owned()));
         }
-        Ok((response.status().as_u16(), body))
+        let is_form = response.headers().get(CONTENT_TYPE).is_some_and(|kind| {
+            let kind = kind.as_bytes().to_ascii_lowercase();
+            kind.starts_with(b"application/x-www-form-urlencoded")
+        });
+        Ok((response.status().as_u16(), body, is_form))
     }
 
     /// Sends a request. A server may close an idle connection just as it is reused (RFC 9112 section 9.3.1). The request

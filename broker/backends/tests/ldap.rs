@@ -179,6 +179,7 @@ fn request(username: &str, password: &str) -> Request {
         certificate: None,
         listener: "tcp:default",
         zone: "",
+        mountpoint: "",
     };
     QueryTemplate::Ldap(template).fill(&facts).unwrap()
 }

@@ -51,14 +51,16 @@ impl Placeholder {
     }
 
     /// Whether the client has a value that is safe to use within one level. A wildcard or slash
-    /// would widen the rule, and a leading `$` would reach the broker's own topics.
+    /// would widen the rule, and a leading `$` would reach the broker's own topics. In a list, every
+    /// member must be safe.
     pub(crate) fn has_value(&self, principal: &Principal<'_>) -> bool {
-        self.test_value(principal, |name| {
-            TopicRef::new(name).is_ok() && !name.contains('/')
+        self.test_value(principal, is_single_level, |name| {
+            has_only_safe_values(principal, name)
         })
     }
 
-    /// Whether the topic level equals `before`, the client's value and `after`, concatenated.
+    /// Whether the topic level equals `before`, the client's value and `after`, concatenated. In a
+    /// list, any safe member will do.
     pub(crate) fn matches_level(
         &self,
         level: &[u8],
@@ -67,16 +69,24 @@ impl Placeholder {
         principal: &Principal<'_>,
     ) -> bool {
         // A topic level has no wildcards or slashes, so a value that has them cannot match.
-        self.test_value(principal, |name| {
-            !name.is_empty() && is_concatenation(level, before, name, after)
-        })
+        self.test_value(
+            principal,
+            |name| !name.is_empty() && is_concatenation(level, before, name, after),
+            |name| any_value_matches(principal, name, level, before, after),
+        )
     }
 
     /// Applies `predicate` to the client's value. False if the value is missing or starts with `$`.
+    /// An attribute can have several values, so `test_attribute` gets its name instead.
     #[inline]
-    fn test_value(&self, principal: &Principal<'_>, predicate: impl Fn(&str) -> bool) -> bool {
+    fn test_value(
+        &self,
+        principal: &Principal<'_>,
+        predicate: impl Fn(&str) -> bool,
+        test_attribute: impl Fn(&str) -> bool,
+    ) -> bool {
         let name = match self {
-            Self::Attribute(name) => principal.attribute(name),
+            Self::Attribute(name) => return test_attribute(name),
             Self::CertificateName => principal.certificate().map(|it| &*it.common_name),
             Self::CertificateSubject => principal.certificate().map(|it| &*it.subject),
             Self::ClientId => Some(principal.client),
@@ -87,6 +97,38 @@ impl Placeholder {
         };
         name.is_some_and(|name| !name.starts_with('$') && predicate(name))
     }
+}
+
+#[inline]
+fn is_single_level(value: &str) -> bool {
+    TopicRef::new(value).is_ok() && !value.contains('/')
+}
+
+fn is_safe(value: &str) -> bool {
+    !value.starts_with('$') && is_single_level(value)
+}
+
+/// Whether the attribute is set, and each of its values can be a topic level.
+#[inline(never)]
+fn has_only_safe_values(principal: &Principal<'_>, name: &str) -> bool {
+    principal.grant.is_some_and(|grant| {
+        let mut values = grant.attributes.values(name);
+        values.next().is_some_and(is_safe) && values.all(is_safe)
+    })
+}
+
+#[inline(never)]
+fn any_value_matches(
+    principal: &Principal<'_>,
+    name: &str,
+    level: &[u8],
+    before: &str,
+    after: &str,
+) -> bool {
+    principal.grant.is_some_and(|grant| {
+        let mut values = grant.attributes.values(name);
+        values.any(|value| is_concatenation(level, before, value, after) && is_safe(value))
+    })
 }
 
 /// Formats the address on the stack to avoid an allocation.

@@ -9,7 +9,7 @@ use shard_engine::{AclAction, Principal};
 use wire_message::Qos;
 
 use super::names::Names;
-use super::pattern::{Level, Pattern};
+use super::pattern::{Level, Pattern, Placeholder};
 
 /// The result of a matching rule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,7 +28,7 @@ pub enum Condition {
     Address(Vec<IpNet>),
     /// It is not authenticated as a user.
     Anonymous,
-    /// The named attribute has one of these values.
+    /// The named attribute has one of these values or, as a list, contains one.
     Attribute(Box<str>, Names),
     /// Its client id is one of these.
     Client(Names),
@@ -169,9 +169,7 @@ impl Condition {
                 networks.any(|network| network.contains(&principal.address))
             }
             Self::Anonymous => !(principal.is_user && principal.username.is_some()),
-            Self::Attribute(name, values) => principal
-                .attribute(name)
-                .is_some_and(|text| values.contains(text)),
+            Self::Attribute(name, values) => has_attribute(principal, name, values),
             Self::Client(names) => names.contains(principal.client),
             Self::Listener(names) => names.contains(principal.listener),
             Self::User(names) => {
@@ -181,6 +179,14 @@ impl Condition {
             Self::Zone(names) => !principal.zone.is_empty() && names.contains(principal.zone),
         }
     }
+}
+
+/// Kept out of line, so that other conditions do not pay for the loop.
+#[inline(never)]
+fn has_attribute(principal: &Principal<'_>, name: &str, wanted: &Names) -> bool {
+    principal
+        .grant
+        .is_some_and(|grant| grant.attributes.values(name).any(|it| wanted.contains(it)))
 }
 
 impl AclRule {
@@ -263,8 +269,12 @@ impl Coverage {
             let is_match = match (level, name) {
                 (Level::MultiWildcard, _) => return !is_system,
                 // Fail closed: a deny rule matches everything from this level on, an allow rule
-                // nothing.
-                (Level::Placeholder(_, placeholder, _), _) if !placeholder.has_value(principal) => {
+                // nothing but the safe members of a list.
+                (Level::Placeholder(_, placeholder, _), _)
+                    if !placeholder.has_value(principal)
+                        && (self == Self::Overlap
+                            || !matches!(placeholder, Placeholder::Attribute(_))) =>
+                {
                     return self == Self::Overlap && !is_system;
                 }
                 // The topic is too short. Only `#`, handled above, also matches its parent.

@@ -8,14 +8,23 @@ use serde_json::{Map, Value};
 use shard_engine::{ClientAttributes, Grant};
 
 use super::chain::Progress;
+use super::claim_values::ClaimAttribute;
 use crate::credentials::AuthRequest;
 use formula::{Formula, Inputs};
+use parse::Definition;
 
 pub use parse::FormulaError;
 
-/// The formulas that compute client attributes, in evaluation order.
+/// The definitions of client attributes.
 #[derive(Debug, Default)]
-pub struct AttributeRules(Vec<(Box<str>, Formula)>);
+pub struct AttributeRules {
+    /// In evaluation order.
+    formulas: Vec<(Box<str>, Formula)>,
+    /// The attributes that the formulas refer to.
+    references: Vec<Box<str>>,
+    /// The attributes that JWT authenticators read.
+    claims: Vec<ClaimAttribute>,
+}
 
 impl AttributeRules {
     /// Defines an attribute, which later expressions can refer to.
@@ -27,20 +36,61 @@ impl AttributeRules {
         if !ClientAttributes::is_valid_name(name) {
             return Err(FormulaError::name(name));
         }
-        self.0.push((name.into(), Formula::parse(expression)?));
+        // A formula over a list would have no value, and a deny rule that tests it would not match.
+        match Definition::parse(expression)? {
+            Definition::Claim(path) => {
+                if self.references.iter().any(|it| **it == *name) {
+                    return Err(FormulaError::list(name));
+                }
+                match self.claims.iter_mut().find(|it| *it.name == *name) {
+                    Some(known) => known.paths.push(path),
+                    None => self.claims.push(ClaimAttribute {
+                        name: name.into(),
+                        paths: vec![path],
+                        is_tenant: false,
+                    }),
+                }
+            }
+            Definition::Formula(formula, references) => {
+                if let Some(list) = references.iter().find(|it| self.is_from_claims(it)) {
+                    return Err(FormulaError::list(list));
+                }
+                self.references.extend(references);
+                self.formulas.push((name.into(), formula));
+            }
+        }
         Ok(())
     }
 
-    /// Whether no attribute is defined.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Names the attribute that holds the tenant, after all have been added.
+    pub fn set_tenant(&mut self, name: &str) {
+        for attribute in &mut self.claims {
+            attribute.is_tenant = *attribute.name == *name;
+        }
     }
 
-    /// Whether an attribute with this name is defined.
+    /// The attributes that are defined with `jwt_values`.
+    #[must_use]
+    pub fn claims(&self) -> &[ClaimAttribute] {
+        &self.claims
+    }
+
+    /// Whether this attribute is defined with `jwt_values`.
+    #[must_use]
+    pub fn is_from_claims(&self, name: &str) -> bool {
+        self.claims.iter().any(|it| *it.name == *name)
+    }
+
+    /// Whether there is no formula to evaluate.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.formulas.is_empty()
+    }
+
+    /// Whether a formula computes this attribute.
     #[must_use]
     pub fn defines(&self, name: &str) -> bool {
-        self.0.iter().any(|(defined, _)| **defined == *name)
+        self.formulas.iter().any(|(defined, _)| **defined == *name)
     }
 
     /// Whether the attribute depends on unverified input: the client ID, protocol version or a user
@@ -48,7 +98,7 @@ impl AttributeRules {
     #[must_use]
     pub fn is_client_chosen(&self, name: &str) -> bool {
         let mut chosen = Vec::new();
-        for (defined, formula) in &self.0 {
+        for (defined, formula) in &self.formulas {
             if formula.is_client_chosen(&chosen) {
                 chosen.push(&**defined);
             }
@@ -90,14 +140,14 @@ impl AttributeRules {
         claims: Option<&Map<String, Value>>,
     ) -> ClientAttributes {
         let mut attributes = granted.clone();
-        for (name, formula) in &self.0 {
+        for (name, formula) in &self.formulas {
             let inputs = Inputs {
                 auth,
                 username,
                 claims,
                 attributes: &attributes,
             };
-            if granted.find(name).is_none()
+            if granted.values(name).next().is_none()
                 && let Some(value) = formula.evaluate(&inputs)
             {
                 // An invalid value is dropped. Truncating it could produce another client's value.

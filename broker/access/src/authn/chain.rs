@@ -128,6 +128,7 @@ impl<'a> AuthRequest<'a> {
 
 // Causes for operators. The client gets the same reason code for each.
 const NO_PASSWORD: &str = "no password";
+pub(super) const NO_TOKEN: &str = "it sent no well-formed JWT";
 const UNKNOWN_USER: &str = "unknown user";
 const WRONG_PASSWORD: &str = "wrong password";
 
@@ -205,6 +206,18 @@ impl Chain {
         context: &AuthContext<'_>,
     ) -> Step {
         let step = self.run_authenticators(auth, progress, context);
+        // Once a key has verified the token, it does not matter that others could not.
+        if matches!(step, Step::Done(Err(_)))
+            && progress.claims.is_none()
+            && !progress.token_causes.is_empty()
+        {
+            let last = progress.cause.take().map(String::from);
+            let causes: Vec<_> = last
+                .into_iter()
+                .chain(progress.token_causes.drain(..))
+                .collect();
+            progress.cause = Some(causes.join("; ").into());
+        }
         let Step::Done(Ok(grant)) = step else {
             return step;
         };
@@ -262,11 +275,14 @@ impl Chain {
         }
         progress.cause = if progress.has_backend_failure() {
             Some("a backend has failed".into())
+        } else if !progress.token_causes.is_empty() {
+            None
         } else if auth.password.is_none() {
             Some(NO_PASSWORD.into())
+        } else if self.authenticators(auth).any(Authenticator::looks_up_users) {
+            Some(UNKNOWN_USER.into())
         } else {
-            let has_users = self.authenticators(auth).any(Authenticator::looks_up_users);
-            has_users.then(|| UNKNOWN_USER.into())
+            progress.lacks_token.then(|| NO_TOKEN.into())
         };
         Step::Done(Err(Refusal {
             is_password_guess: !progress.has_backend_failure(),

@@ -11,13 +11,17 @@ use serde_json::{Map, Value};
 use shard_engine::Grant;
 use store_model::UnixMillis;
 
-use super::chain::Progress;
+use super::chain::{NO_TOKEN, Progress};
+use super::claim_values::{ClaimAttribute, ValuesError, claim_values};
 use crate::backend::claims::Claims;
 use crate::backend::{Answer, BackendId, HttpRequest, Request};
 use crate::credentials::{AuthRequest, Outcome, Refusal, TokenKey};
 
 /// Maximum token length. Longer input is not treated as a token.
 const TOKEN_BYTES_MAX: usize = 16 << 10;
+
+/// Maximum length of a header field that is quoted in a cause. A longer one is not shown.
+const SHOWN_BYTES_MAX: usize = 64;
 
 /// The settings of a JWT authenticator.
 #[derive(Clone, Debug)]
@@ -48,6 +52,10 @@ enum ClaimError<'a> {
     Invalid(&'a str),
     #[error("the token's claim `{0}` does not match `verify_claims`")]
     Mismatch(&'a str),
+    #[error("the token's claim `{0}` does not match `claims_contain`")]
+    NotContained(&'a str),
+    #[error("{0}")]
+    Values(ValuesError<'a>),
 }
 
 impl<'a> From<&'a str> for ClaimError<'a> {
@@ -70,6 +78,9 @@ enum Keys {
 pub struct Tokens {
     keys: Keys,
     settings: TokenSettings,
+    attributes: Vec<ClaimAttribute>,
+    /// Paths of claims, each with a value that it must contain.
+    members: Vec<(String, String)>,
 }
 
 /// A parsed token whose signature has not been verified.
@@ -95,7 +106,12 @@ impl Tokens {
     #[must_use]
     pub const fn new(key: TokenKey, settings: TokenSettings) -> Self {
         let keys = Keys::Static(key);
-        Self { keys, settings }
+        Self {
+            keys,
+            settings,
+            attributes: Vec::new(),
+            members: Vec::new(),
+        }
     }
 
     /// Creates an authenticator that fetches its keys from a JWKS endpoint.
@@ -106,7 +122,29 @@ impl Tokens {
         settings: TokenSettings,
     ) -> Self {
         let keys = Keys::Jwks(backend, request);
-        Self { keys, settings }
+        Self {
+            keys,
+            settings,
+            attributes: Vec::new(),
+            members: Vec::new(),
+        }
+    }
+
+    /// Reads these client attributes from each token.
+    #[must_use]
+    pub fn with_attributes(mut self, attributes: &[ClaimAttribute]) -> Self {
+        self.attributes = attributes.to_vec();
+        self
+    }
+
+    /// Requires that the claim at each path has the value or, as a list, contains it.
+    #[must_use]
+    pub fn with_required_members(
+        mut self,
+        members: impl IntoIterator<Item = (String, String)>,
+    ) -> Self {
+        self.members.extend(members);
+        self
     }
 
     /// Whether the token is in the user name field.
@@ -151,6 +189,10 @@ impl Tokens {
             password.and_then(|bytes| core::str::from_utf8(bytes).ok())
         };
         let Some(token) = text.and_then(Token::parse) else {
+            progress.lacks_token = true;
+            if self.settings.is_required {
+                progress.cause = Some(NO_TOKEN.into());
+            }
             return Ok(self.without_token());
         };
         let claims = match &self.keys {
@@ -166,8 +208,14 @@ impl Tokens {
                 };
                 let id = token.header.get("kid").and_then(Value::as_str);
                 // An unknown key ID suggests a key rotation, so refresh the set once.
-                if !keys.has(id) && !core::mem::replace(&mut progress.has_refreshed_keys, true) {
-                    return Err(ask(true));
+                if !keys.has(id) {
+                    if !core::mem::replace(&mut progress.has_refreshed_keys, true) {
+                        return Err(ask(true));
+                    }
+                    let id = shown(id.unwrap_or_default());
+                    let cause = format!("the token's key ID `{id}` (`kid`) is not in the key set");
+                    progress.token_causes.push(cause);
+                    return Ok(Outcome::Ignore);
                 }
                 token.verified_claims(|it| {
                     keys.verify(id, it.algorithm(), it.signing_input(), &it.signature)
@@ -175,6 +223,9 @@ impl Tokens {
             }
         };
         let Some(claims) = claims else {
+            let algorithm = shown(token.algorithm());
+            let cause = format!("the token's signature (`{algorithm}`) does not match the key");
+            progress.token_causes.push(cause);
             return Ok(Outcome::Ignore);
         };
         let grant = self.grant(&claims, auth, now);
@@ -191,11 +242,11 @@ impl Tokens {
     /// Validates the claims of a token whose signature is verified, and returns what they grant.
     fn grant(
         &self,
-        claims: &Map<String, Value>,
+        fields: &Map<String, Value>,
         auth: &AuthRequest<'_>,
         now: UnixMillis,
     ) -> Result<Grant, ClaimError<'_>> {
-        let claims = Claims::new(claims);
+        let claims = Claims::new(fields);
         let expires_at = claims.time("exp")?;
         if expires_at.is_some_and(|at| at <= now) {
             return Err(ClaimError::Expired);
@@ -212,6 +263,18 @@ impl Tokens {
                 return Err(ClaimError::Mismatch(name));
             }
         }
+        for (path, member) in &self.members {
+            let values = claim_values(fields, path).map_err(ClaimError::Values)?;
+            if !values.contains(member) {
+                return Err(ClaimError::NotContained(path));
+            }
+        }
+        let mut attributes = claims.attributes()?;
+        for attribute in &self.attributes {
+            attribute
+                .read(fields, &mut attributes)
+                .map_err(ClaimError::Values)?;
+        }
         // The token is a secret and must not remain the user name.
         let username = self.settings.in_username.then(|| claims.subject());
         let username = username.transpose()?;
@@ -222,12 +285,22 @@ impl Tokens {
         Ok(Grant {
             is_user: verifies_username,
             username,
-            superuser: claims.flag("is_superuser")?,
+            superuser: claims.strict_flag("is_superuser")?,
             rules: claims.rules(&self.settings.acl_claim)?,
-            attributes: claims.attributes()?,
+            attributes,
             expires_at: expires_at.filter(|_| self.settings.disconnect_after_expire),
             ..Grant::default()
         })
+    }
+}
+
+/// A field of an unverified header, if it is harmless in a log.
+fn shown(text: &str) -> &str {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"+-./=_".contains(&byte);
+    if text.len() <= SHOWN_BYTES_MAX && text.bytes().all(is_plain) {
+        text
+    } else {
+        "..."
     }
 }
 

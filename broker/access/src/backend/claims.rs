@@ -8,8 +8,8 @@ use store_model::UnixMillis;
 use wire_message::check_text;
 
 use crate::acl::{
-    AclRule, Actions, Condition, Effect, PATTERNS_BYTES_MAX, RULES_MAX, RuleSet, pattern,
-    rules_from_records,
+    AclRule, Actions, Condition, Effect, PATTERNS_BYTES_MAX, RULES_MAX, RuleSet, parse_bool,
+    pattern, rules_from_records,
 };
 
 /// Indexes one client's rules; `None` if they exceed the count or memory limit.
@@ -75,8 +75,15 @@ impl<'a> Claims<'a> {
         Ok(subject.unwrap_or_default().into())
     }
 
+    /// A boolean in any form that a database column can have, such as `0` or `"false"`.
     pub(crate) fn flag(self, name: &str) -> Result<bool, &str> {
-        Ok(self.read(name, Value::as_bool)?.unwrap_or_default())
+        let flag = self.read(name, |value| parse_bool(&text(value)?))?;
+        Ok(flag.unwrap_or_default())
+    }
+
+    /// Like [`Self::flag`], but only the boolean can be true. A string in a token may be a profile field that its user edits.
+    pub(crate) fn strict_flag(self, name: &str) -> Result<bool, &str> {
+        Ok(self.flag(name)? && self.read(name, Value::as_bool)? == Some(true))
     }
 
     /// Client attributes: `{"client_attrs": {"tenant": "acme"}}`.

@@ -125,7 +125,7 @@ impl LdapTemplate {
     }
 
     /// Whether any placeholder satisfies `predicate`.
-    pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
+    pub(super) fn has(&self, predicate: impl Fn(&Variable) -> bool + Copy) -> bool {
         self.filter.has(predicate) || self.base.has(predicate)
     }
 

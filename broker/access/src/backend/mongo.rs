@@ -100,7 +100,7 @@ impl MongoTemplate {
     }
 
     /// Whether any placeholder satisfies `predicate`.
-    pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
+    pub(super) fn has(&self, predicate: impl Fn(&Variable) -> bool + Copy) -> bool {
         self.filter.iter().any(|(_, term)| term.has(predicate))
     }
 
@@ -166,7 +166,7 @@ impl Term {
         })
     }
 
-    fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
+    fn has(&self, predicate: impl Fn(&Variable) -> bool + Copy) -> bool {
         match self {
             Self::Fields(fields) => fields.iter().any(|(_, term)| term.has(predicate)),
             Self::List(items) => items.iter().any(|item| item.has(predicate)),

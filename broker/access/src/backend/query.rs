@@ -1,6 +1,7 @@
 //! Templates and requests for every kind of backend.
 
 use ring::digest;
+use shard_engine::ClientAttributes;
 
 use super::ldap::{LdapRequest, LdapTemplate};
 use super::mongo::{MongoRequest, MongoTemplate};
@@ -81,7 +82,7 @@ pub enum QueryError {
 
 impl QueryTemplate {
     /// Whether any placeholder satisfies `predicate`.
-    fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
+    fn has(&self, predicate: impl Fn(&Variable) -> bool + Copy) -> bool {
         match self {
             Self::Http(template) => template.has(predicate),
             Self::Ldap(template) => template.has(predicate),
@@ -89,6 +90,28 @@ impl QueryTemplate {
             Self::Redis(template) => template.has(predicate),
             Self::Sql(template) => template.has(predicate),
         }
+    }
+
+    /// Whether the query has `${mountpoint}`, which needs [`RequestTemplate::set_mountpoints`].
+    #[must_use]
+    pub fn uses_mountpoint(&self) -> bool {
+        self.has(|variable| *variable == Variable::Mountpoint)
+    }
+
+    /// The configured mount point of a listener, if the query needs it.
+    pub(super) fn mountpoint(&self, listener: &str) -> &str {
+        let Self::Http(template) = self else {
+            return "";
+        };
+        template
+            .mountpoints
+            .get(listener)
+            .map_or("", String::as_str)
+    }
+
+    /// Whether a placeholder stands for an attribute that is a list.
+    pub(super) fn uses_list(&self, attributes: &ClientAttributes) -> bool {
+        self.has(|it| matches!(it, Variable::Attribute(name) if attributes.is_list(name)))
     }
 
     /// Whether success verifies the user name. It does not if a database query also uses the client

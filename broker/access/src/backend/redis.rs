@@ -76,7 +76,7 @@ impl RedisTemplate {
     }
 
     /// Whether any placeholder satisfies `predicate`.
-    pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
+    pub(super) fn has(&self, predicate: impl Fn(&Variable) -> bool + Copy) -> bool {
         self.words.iter().any(|word| word.has(predicate))
     }
 

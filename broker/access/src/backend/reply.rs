@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value};
 use shard_engine::Grant;
 
@@ -9,6 +10,16 @@ use super::claims::Claims;
 use super::record::ReplyError;
 use crate::acl::RuleSet;
 use crate::credentials::{KeySet, Password};
+
+/// The fields of a response that have a meaning.
+const FIELDS: [&str; 6] = [
+    "acl",
+    "client_attrs",
+    "clientid_override",
+    "expire_at",
+    "is_superuser",
+    "result",
+];
 
 /// A backend's answer.
 #[derive(Clone, Debug)]
@@ -52,21 +63,57 @@ pub struct StoredUser {
 /// [`ReplyError::Field`] names the field of a 200 response that is missing or invalid.
 pub fn read_answer(status: u16, body: &[u8]) -> Result<Option<Answer>, ReplyError> {
     Ok(match status {
-        200 => {
-            let fields: Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
-            Some(match fields.get("result").and_then(Value::as_str) {
-                Some("allow") => Answer::Allow(grant(&fields).map_err(ReplyError::Field)?),
-                Some("deny") => Answer::Deny,
-                Some("ignore") => Answer::Ignore,
-                _ => return Err(ReplyError::Field("result")),
-            })
-        }
+        200 => Some(answer(&serde_json::from_slice(body).unwrap_or_default())?),
         204 => Some(Answer::Allow(Grant::default())),
         408 | 429 => None,
         413 | 414 | 431 => Some(Answer::Unusable),
         400..=499 => Some(Answer::Ignore),
         _ => None,
     })
+}
+
+/// Interprets the form-encoded body of a response with status 200: `result=allow&is_superuser=false`.
+///
+/// # Errors
+///
+/// [`ReplyError::Field`] names the field that is missing, invalid or repeated.
+pub fn read_form_answer(body: &[u8]) -> Result<Answer, ReplyError> {
+    let decode = |text: &str| {
+        let text = text.replace('+', " ");
+        percent_decode_str(&text)
+            .decode_utf8()
+            .ok()
+            .map(String::from)
+    };
+    let body = str::from_utf8(body).unwrap_or_default().trim_end();
+    let mut fields = Map::new();
+    for (name, text) in body.split('&').filter_map(|pair| pair.split_once('=')) {
+        let name = decode(name).unwrap_or_default();
+        // A nested field such as `acl[0][topic]` must not be ignored, since it may restrict the client.
+        let outer = name.split(['[', '.']).next();
+        let Some(field) = FIELDS.into_iter().find(|field| outer == Some(field)) else {
+            continue;
+        };
+        // A repetition may be a client's input that the server did not escape.
+        let text = decode(text).filter(|_| name == field && !fields.contains_key(field));
+        let text = text.ok_or(ReplyError::Field(field))?;
+        let value = match text.parse::<u64>() {
+            _ if text.is_empty() => Value::Null,
+            Ok(seconds) if field == "expire_at" => seconds.into(),
+            Ok(_) | Err(_) => text.into(),
+        };
+        fields.insert(name, value);
+    }
+    answer(&fields)
+}
+
+fn answer(fields: &Map<String, Value>) -> Result<Answer, ReplyError> {
+    match fields.get("result").and_then(Value::as_str) {
+        Some("allow") => grant(fields).map(Answer::Allow).map_err(ReplyError::Field),
+        Some("deny") => Ok(Answer::Deny),
+        Some("ignore") => Ok(Answer::Ignore),
+        _ => Err(ReplyError::Field("result")),
+    }
 }
 
 /// What a response grants, or the name of an invalid field.
@@ -100,7 +147,7 @@ mod tests {
             (200, r#"{"result": true}"#, "none"),
             (
                 200,
-                r#"{"result": "allow", "is_superuser": "true"}"#,
+                r#"{"result": "allow", "is_superuser": "maybe"}"#,
                 "none",
             ),
             (200, r#"{"result": "allow", "acl": "all"}"#, "none"),
@@ -170,6 +217,43 @@ mod tests {
             };
             assert!(!grant.superuser && grant.rules.is_none() && grant.expires_at.is_none());
             assert_eq!(grant.attributes.iter().count(), 0);
+        }
+    }
+
+    #[test]
+    fn is_superuser_may_be_a_number_or_a_string() {
+        for (forms, expected) in [
+            (r#"0 "0" "false" "False" """#, false),
+            (r#"1 "1" "true""#, true),
+        ] {
+            for form in forms.split(' ') {
+                let body = format!(r#"{{"result": "allow", "is_superuser": {form}}}"#);
+                let Ok(Some(Answer::Allow(grant))) = read_answer(200, body.as_bytes()) else {
+                    panic!("{form} allows");
+                };
+                assert_eq!(grant.superuser, expected, "{form}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_form_is_decoded_and_no_restriction_in_it_is_ignored() {
+        let body = b"x=1&x=2&acl=&expire_at=7&clientid_override=a+%26b&result=allow\n";
+        let Ok(Answer::Allow(grant)) = read_form_answer(body) else {
+            panic!("expected an allow answer");
+        };
+        assert_eq!(grant.expires_at, Some(UnixMillis(7000)));
+        assert_eq!(grant.client_id.as_deref(), Some("a &b"));
+        for (body, field) in [
+            ("", "result"),
+            ("result=deny&user=a&result=allow", "result"),
+            ("result=allow&acl%5B0%5D=a", "acl"),
+            ("result=allow&acl=a", "acl"),
+            ("result=allow&expire_at=soon", "expire_at"),
+            ("result=allow&clientid_override=%ff", "clientid_override"),
+        ] {
+            let error = read_form_answer(body.as_bytes()).err();
+            assert_eq!(error, Some(ReplyError::Field(field)), "{body}");
         }
     }
 

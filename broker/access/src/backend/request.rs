@@ -1,6 +1,7 @@
 //! HTTP request templates.
 
 use core::net::SocketAddr;
+use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};
 
@@ -54,6 +55,8 @@ pub struct RequestTemplate {
     is_form: bool,
     /// Whether clients without a password are authenticated too.
     pub(crate) asks_without_password: bool,
+    /// The mount points by listener, if the request has `${mountpoint}`.
+    pub(super) mountpoints: BTreeMap<String, String>,
 }
 
 /// An HTTP request that is ready to send. It may contain the client's password.
@@ -109,6 +112,7 @@ impl RequestTemplate {
             body: fields(&settings.body)?,
             is_form,
             asks_without_password: false,
+            mountpoints: BTreeMap::new(),
         })
     }
 
@@ -119,8 +123,13 @@ impl RequestTemplate {
         self
     }
 
+    /// Sets the values of `${mountpoint}`: the configured mount points by listener name.
+    pub fn set_mountpoints(&mut self, mountpoints: BTreeMap<String, String>) {
+        self.mountpoints = mountpoints;
+    }
+
     /// Whether any placeholder satisfies `predicate`.
-    pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
+    pub(super) fn has(&self, predicate: impl Fn(&Variable) -> bool + Copy) -> bool {
         let fields = self.headers.iter().chain(&self.body);
         let mut templates = fields.map(|(_, template)| template).chain([&self.url]);
         templates.any(|template| template.has(predicate))
@@ -139,6 +148,7 @@ impl RequestTemplate {
             certificate: None,
             listener: "",
             zone: "",
+            mountpoint: "",
         };
         let fields = self.headers.iter().chain(&self.body);
         let mut templates = fields.map(|(_, template)| template).chain([&self.url]);

@@ -135,7 +135,7 @@ impl SqlTemplate {
     }
 
     /// Whether any placeholder satisfies `predicate`.
-    pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
+    pub(super) fn has(&self, predicate: impl Fn(&Variable) -> bool + Copy) -> bool {
         self.values.iter().any(predicate)
     }
 

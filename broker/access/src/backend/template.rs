@@ -25,6 +25,8 @@ pub struct TemplateValues<'a> {
     pub listener: &'a str,
     /// The listener's zone; empty if it has none.
     pub zone: &'a str,
+    /// The listener's mount point with the client's values; empty if it has none.
+    pub mountpoint: &'a str,
 }
 
 /// What a backend is used for.
@@ -49,15 +51,19 @@ pub enum TemplateError {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Variable {
+    /// The action as a number: 1 to subscribe, 2 to publish.
+    Access,
     Action,
     Attribute(Box<str>),
     CertificateName,
     CertificateSubject,
     ClientId,
     Listener,
+    Mountpoint,
     Password,
     PeerHost,
     PeerPort,
+    Protocol,
     Qos,
     Retain,
     Topic,
@@ -95,11 +101,14 @@ impl Variable {
             "listener" => Self::Listener,
             "peerhost" => Self::PeerHost,
             "peerport" => Self::PeerPort,
+            "proto_name" => Self::Protocol,
             "username" => Self::Username,
             "zone" => Self::Zone,
             // The password is discarded after authentication.
             "password" if !is_authorization => Self::Password,
             "action" if is_authorization => Self::Action,
+            "access" if is_authorization => Self::Access,
+            "mountpoint" if is_authorization => Self::Mountpoint,
             "qos" if is_authorization => Self::Qos,
             "retain" if is_authorization => Self::Retain,
             "topic" if is_authorization => Self::Topic,
@@ -143,6 +152,7 @@ impl Variable {
             }
         };
         match self {
+            Self::Access => write(if action == "publish" { "2" } else { "1" }),
             Self::Action => write(action),
             Self::Attribute(name) => write(inputs.attribute(name).unwrap_or_default()),
             Self::CertificateName => {
@@ -153,9 +163,11 @@ impl Variable {
             }
             Self::ClientId => write(inputs.client),
             Self::Listener => write(inputs.listener),
+            Self::Mountpoint => write(inputs.mountpoint),
             Self::Password => write(inputs.password.unwrap_or_default()),
             Self::PeerHost => write(&inputs.peer.ip().to_canonical().to_string()),
             Self::PeerPort => write(&inputs.peer.port().to_string()),
+            Self::Protocol => write(protocol(inputs.listener)),
             Self::Qos => write(qos),
             Self::Retain => write(retain),
             Self::Topic => write(topic),
@@ -174,14 +186,27 @@ impl Variable {
             Self::CertificateSubject => inputs.certificate_field(subject).is_some(),
             Self::Password => inputs.password.is_some(),
             Self::Username => inputs.username.is_some(),
-            Self::Action | Self::Qos | Self::Topic => inputs.acl_request.is_some(),
+            Self::Access | Self::Action | Self::Mountpoint | Self::Qos | Self::Topic => {
+                inputs.acl_request.is_some()
+            }
             Self::Retain => matches!(inputs.acl_request, Some(AclRequest::Publish { .. })),
             Self::Zone => !inputs.zone.is_empty(),
-            Self::ClientId | Self::Listener | Self::PeerHost | Self::PeerPort => true,
+            Self::ClientId | Self::Listener | Self::PeerHost | Self::PeerPort | Self::Protocol => {
+                true
+            }
         };
         let mut text = String::new();
         self.write(inputs, &mut |value| text.push_str(value));
         is_known.then_some(text)
+    }
+}
+
+/// EMQX's name for a listener's protocol. The name of a gateway's listener begins with the gateway.
+fn protocol(listener: &str) -> &str {
+    match listener.split(':').next() {
+        Some(gateway @ ("coap" | "lwm2m" | "stomp")) => gateway,
+        Some("mqttsn") => "mqtt-sn",
+        _ => "mqtt",
     }
 }
 
@@ -262,7 +287,7 @@ impl Template {
     }
 
     /// Whether any placeholder satisfies `predicate`.
-    pub(super) fn has(&self, predicate: fn(&Variable) -> bool) -> bool {
+    pub(super) fn has(&self, predicate: impl Fn(&Variable) -> bool + Copy) -> bool {
         let mut parts = self.0.iter();
         parts.any(|part| matches!(part, Part::Variable(variable) if predicate(variable)))
     }
@@ -295,6 +320,7 @@ pub(super) mod tests {
             certificate: None,
             listener: "tcp:default",
             zone: "",
+            mountpoint: "",
         }
     }
 }

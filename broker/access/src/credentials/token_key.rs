@@ -43,8 +43,11 @@ pub enum KeyError {
     #[error("is not valid base64")]
     Base64,
     /// The secret is too short to resist guessing.
-    #[error("is shorter than 32 bytes")]
+    #[error("is shorter than 32 bytes; use a longer secret, or set `allow_short_secret = true`")]
     Short,
+    /// Anyone could sign with an empty secret.
+    #[error("is empty")]
+    Empty,
     /// No signature can be verified with an RSA key of this size.
     #[error("is an RSA key of {0} bits; 2048 to 8192 are supported")]
     RsaSize(usize),
@@ -69,20 +72,31 @@ impl TokenKey {
         if bytes.len() < SECRET_BYTES_MIN {
             return Err(KeyError::Short);
         }
+        Self::short_secret(bytes)
+    }
+
+    /// Like [`Self::secret`], without a minimum length.
+    ///
+    /// # Errors
+    ///
+    /// [`KeyError::Empty`].
+    pub fn short_secret(bytes: &[u8]) -> Result<Self, KeyError> {
+        if bytes.is_empty() {
+            return Err(KeyError::Empty);
+        }
         Ok(Self {
             algorithm: Algorithm::Hmac,
             bytes: Zeroizing::new(bytes.to_vec()),
         })
     }
 
-    /// Creates an HMAC key from a secret in standard or URL-safe base64.
+    /// Decodes a secret in standard or URL-safe base64.
     ///
     /// # Errors
     ///
-    /// [`KeyError::Base64`] and [`KeyError::Short`].
-    pub fn encoded_secret(text: &str) -> Result<Self, KeyError> {
-        let bytes = Zeroizing::new(decode(text).ok_or(KeyError::Base64)?);
-        Self::secret(&bytes)
+    /// [`KeyError::Base64`].
+    pub fn decode_secret(text: &str) -> Result<Zeroizing<Vec<u8>>, KeyError> {
+        decode(text).map(Zeroizing::new).ok_or(KeyError::Base64)
     }
 
     /// Parses the issuer's public key from PEM.

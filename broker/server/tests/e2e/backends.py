@@ -9,7 +9,7 @@ from broker import HOST
 
 
 class Http:
-    """Answers with what `decide` makes of a request: a status, or an object for a 200. `asked` has all requests."""
+    """Answers with what `decide` makes of a request: a status, an object, or a content type and a body. `asked` has all requests."""
 
     def __init__(self, decide):
         self.asked, self.hangs, self.goes_on = [], False, threading.Event()
@@ -32,6 +32,9 @@ class Http:
                 said = decide(fields)
                 status, body = (said, b"") if isinstance(said, int) else (200, json.dumps(said).encode())
                 self.send_response(status)
+                if isinstance(said, tuple):
+                    self.send_header("content-type", said[0])
+                    body = said[1].encode()
                 if status != 204:
                     self.send_header("content-length", str(len(body)))
                 self.end_headers()

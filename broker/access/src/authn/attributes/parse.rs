@@ -1,6 +1,7 @@
 //! The parser for attribute formulas.
 //!
 //! ```text
+//! attribute = "jwt_values" "(" ( "password" | "username" ) "," claims ")" | text
 //! text      = "'" ... "'" | '"' ... '"' | property
 //!           | ( "coalesce" | "concat" ) "(" text { "," text } ")"
 //!           | ( "lower" | "upper" | "trim" ) "(" text ")"
@@ -36,9 +37,26 @@ pub struct FormulaError(String);
 struct Parser<'a> {
     text: &'a str,
     depth: usize,
+    /// The attributes that the expression has referred to so far.
+    references: Vec<Box<str>>,
+}
+
+/// The expression of an attribute.
+pub(super) enum Definition {
+    /// `jwt_values`, with the claim's path.
+    Claim(Box<str>),
+    /// A formula, and the attributes that it refers to.
+    Formula(Formula, Vec<Box<str>>),
 }
 
 impl FormulaError {
+    /// The error for a formula that refers to a list.
+    pub(super) fn list(name: &str) -> Self {
+        Self(format!(
+            "`client_attrs.{name}` comes from `jwt_values`, so no other expression can use it"
+        ))
+    }
+
     /// The error for an invalid attribute name.
     pub(super) fn name(name: &str) -> Self {
         Self(format!(
@@ -47,13 +65,26 @@ impl FormulaError {
     }
 }
 
-impl Formula {
+impl Definition {
     pub(super) fn parse(text: &str) -> Result<Self, FormulaError> {
         let depth = DEPTH_MAX;
-        let mut parser = Parser { text, depth };
-        let formula = parser.formula()?;
+        let mut parser = Parser {
+            text,
+            depth,
+            references: Vec::new(),
+        };
+        let definition = if parser.word() == "jwt_values" {
+            parser.require('(')?;
+            let path = parser.claim("jwt_values")?;
+            parser.require(')')?;
+            Self::Claim(path)
+        } else {
+            parser.text = text;
+            let formula = parser.formula()?;
+            Self::Formula(formula, core::mem::take(&mut parser.references))
+        };
         match parser.text.trim() {
-            "" => Ok(formula),
+            "" => Ok(definition),
             _ => Err(parser.syntax_error("the end")),
         }
     }
@@ -150,6 +181,9 @@ impl<'a> Parser<'a> {
                 word => property(word)?,
             },
         };
+        if let Formula::Attribute(name) = &text {
+            self.references.push(name.clone());
+        }
         self.depth += 1;
         Ok(text)
     }
@@ -182,14 +216,11 @@ impl<'a> Parser<'a> {
                 self.require(',')?;
                 Formula::If(Box::new((condition, one, self.formula()?)))
             }
-            "jwt_value" => match self.word() {
-                "password" | "username" => Formula::Claim(self.argument()?.into()),
-                _ => {
-                    return Err(FormulaError(
-                        "the first argument of `jwt_value` must be `password`".to_owned(),
-                    ));
-                }
-            },
+            "jwt_value" => Formula::Claim(self.claim(function)?),
+            "jwt_values" => {
+                let problem = "`jwt_values` gives a list, so it must be the whole expression";
+                return Err(FormulaError(problem.to_owned()));
+            }
             "lower" => Formula::Lower(self.boxed()?),
             "nth" => {
                 let number = self.number()?;
@@ -222,6 +253,16 @@ impl<'a> Parser<'a> {
                 return Err(FormulaError(problem));
             }
         })
+    }
+
+    /// Parses the arguments of `jwt_value` or `jwt_values`, and returns the path.
+    fn claim(&mut self, function: &str) -> Result<Box<str>, FormulaError> {
+        match self.word() {
+            "password" | "username" => Ok(self.argument()?.into()),
+            _ => Err(FormulaError(format!(
+                "the first argument of `{function}` must be `password`"
+            ))),
+        }
     }
 
     /// Parses one or more comma-separated formulas, optionally in square brackets.

@@ -24,6 +24,10 @@ pub struct Progress {
     pub(crate) claims: Option<Map<String, Value>>,
     /// Why the current authenticator refused the client, if it gives a reason.
     pub(crate) cause: Option<Box<str>>,
+    /// Why JWT authenticators could not verify the client's token: at most one cause for each.
+    pub(crate) token_causes: Vec<String>,
+    /// Whether a JWT authenticator found no token.
+    pub(crate) lacks_token: bool,
     /// What the caller must verify before it refuses the client.
     pub decoy: Decoy,
 }

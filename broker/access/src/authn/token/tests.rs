@@ -456,11 +456,18 @@ fn a_secret_can_be_encoded() {
         format!("{}\n{}", &usual[..20], &usual[20..]),
         URL_SAFE_NO_PAD.encode(secret),
     ] {
-        let key = TokenKey::encoded_secret(&text).expect("valid");
+        let key = TokenKey::decode_secret(&text)
+            .and_then(|it| TokenKey::secret(&it))
+            .expect("valid");
         assert!(verified_claims(&key, &token).is_some(), "{text}");
     }
     for (text, error) in [("*", KeyError::Base64), ("YWJj", KeyError::Short)] {
-        assert_eq!(TokenKey::encoded_secret(text).err(), Some(error));
+        assert_eq!(
+            TokenKey::decode_secret(text)
+                .and_then(|it| TokenKey::secret(&it))
+                .err(),
+            Some(error)
+        );
     }
 }
 

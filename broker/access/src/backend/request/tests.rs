@@ -98,6 +98,7 @@ fn transport_properties_are_substituted() {
         let inputs = TemplateValues {
             certificate,
             zone: "field",
+            mountpoint: "",
             ..inputs("c", "u", "p")
         };
         let request = template(&settings).fill(&inputs).expect("a request");
