@@ -1,6 +1,7 @@
 //! `InfluxDB`, through the write API of version 1 or 2.
 
 mod line;
+mod ready;
 
 use core::num::NonZeroU8;
 use core::time::Duration;
@@ -76,7 +77,8 @@ enum Version {
 #[serde(deny_unknown_fields)]
 pub(crate) struct InfluxDbParameters {
     /// Line protocol with placeholders, one line per point: `measurement,tag=value field=value`
-    /// and an optional timestamp.
+    /// and an optional timestamp. A placeholder in place of `field=value` adds all members
+    /// of an object. A placeholder alone holds ready lines.
     write_syntax: Templated,
     #[serde(default)]
     precision: Precision,

@@ -4,9 +4,11 @@ use core::fmt::Write as _;
 use std::vec::IntoIter;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use shard_rules::{Output, Template};
 use utoipa::ToSchema;
 
+use super::ready::{is_constant, points};
 use crate::setting::Templated;
 use crate::skeleton::{Datum, HOLE, Skeleton};
 
@@ -24,7 +26,9 @@ pub(super) enum Precision {
 /// A compiled `write_syntax`.
 #[derive(Debug)]
 pub(super) struct Lines {
-    lines: Vec<Line>,
+    templates: Vec<Line>,
+    /// The lines that are a placeholder alone, whose value is line protocol.
+    ready: Vec<Text>,
     unit_ns: i128,
 }
 
@@ -33,6 +37,8 @@ struct Line {
     measurement: Text,
     tags: Vec<(Text, Text)>,
     fields: Vec<(Text, Field)>,
+    /// Placeholders whose members become fields.
+    objects: Vec<Text>,
     timestamp: Option<Text>,
 }
 
@@ -56,9 +62,15 @@ impl Lines {
     pub(super) fn new(syntax: &Templated, precision: Precision) -> Result<Self, String> {
         let Skeleton { text, fields } = Skeleton::new(syntax)?;
         let mut fields = fields.into_iter();
-        let lines = split(&text, '\n').map(|line| Line::new(line, &mut fields));
-        let lines = lines.collect::<Result<Vec<_>, _>>()?;
-        if lines.is_empty() {
+        let (mut templates, mut ready) = (Vec::new(), Vec::new());
+        for line in split(&text, '\n') {
+            if line.trim() == "\0" {
+                ready.push(Text::new("\0", &mut fields));
+            } else {
+                templates.push(Line::new(line, &mut fields)?);
+            }
+        }
+        if templates.is_empty() && ready.is_empty() {
             return Err("must not be empty".to_owned());
         }
         let unit_ns = match precision {
@@ -67,22 +79,33 @@ impl Lines {
             Precision::Ms => 1_000_000,
             Precision::S => 1_000_000_000,
         };
-        Ok(Self { lines, unit_ns })
+        Ok(Self {
+            templates,
+            ready,
+            unit_ns,
+        })
     }
 
     /// The lines that have a field, with timestamps in nanoseconds.
     pub(super) fn render(&self, output: &Output<'_>, default_ns: i128) -> Result<String, String> {
         let mut text = String::new();
-        for line in &self.lines {
+        let nanoseconds = |time: Option<i128>| {
+            let time_ns = time.map_or(default_ns, |time| time.saturating_mul(self.unit_ns));
+            i64::try_from(time_ns).map_err(|_| "the timestamp is out of range: check `precision`")
+        };
+        for placeholder in &self.ready {
+            let lines = placeholder.value(output)?.into_text()?.unwrap_or_default();
+            for point in points(&lines)? {
+                _ = writeln!(text, "{} {}", point.body, nanoseconds(point.timestamp)?);
+            }
+        }
+        for line in &self.templates {
             let fields = line.field_set(output)?;
             if fields.is_empty() {
                 continue;
             }
             let time = line.timestamp.as_ref().map(|it| it.value(output));
-            let time_ns = integer(time.transpose()?.unwrap_or(Datum::Missing))?
-                .map_or(default_ns, |time| time.saturating_mul(self.unit_ns));
-            let time_ns = i64::try_from(time_ns)
-                .map_err(|_| "the timestamp is out of range: check `precision`")?;
+            let time_ns = nanoseconds(integer(time.transpose()?.unwrap_or(Datum::Missing))?)?;
             _ = writeln!(text, "{} {fields} {time_ns}", line.series(output)?);
         }
         if text.is_empty() {
@@ -106,14 +129,20 @@ impl Line {
             Ok((Text::new(key, holes), Text::new(value, holes)))
         });
         let tags = tags.collect::<Result<_, String>>()?;
-        let fields = split(fields, ',').map(|field| {
-            let (key, value) = pair(field)?;
-            Ok((Text::new(key, holes), Field::new(value, holes)))
-        });
+        let (mut named, mut objects) = (Vec::new(), Vec::new());
+        for field in split(fields, ',') {
+            if field == "\0" {
+                objects.push(Text::new(field, holes));
+            } else {
+                let (key, value) = pair(field)?;
+                named.push((Text::new(key, holes), Field::new(value, holes)));
+            }
+        }
         Ok(Self {
             measurement,
             tags,
-            fields: fields.collect::<Result<_, String>>()?,
+            fields: named,
+            objects,
             timestamp: timestamp.map(|it| Text::new(it, holes)),
         })
     }
@@ -134,14 +163,33 @@ impl Line {
     fn field_set(&self, output: &Output<'_>) -> Result<String, String> {
         let mut fields = Vec::new();
         for (key, value) in &self.fields {
-            if let Some((key, value)) = key.name(output, ",= ")?.zip(value.render(output)?) {
-                // The server would take it for the start of a string.
-                if key.contains('"') {
-                    return Err("a field key contains a double quote".to_owned());
-                }
-                fields.push(format!("{key}={value}"));
-            }
+            fields.extend(key.name(output, ",= ")?.zip(value.render(output)?));
         }
+        let mut members = Map::new();
+        for object in &self.objects {
+            members.extend(object.members(output)?);
+        }
+        let named = fields.len();
+        for (key, value) in members {
+            let value = match value {
+                Value::Null => None,
+                Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
+                Value::String(text) => Some(quote(&text)),
+                Value::Array(_) | Value::Object(_) => Some(quote(&value.to_string())),
+            };
+            // A message must not replace a field that the template names.
+            let key = escape_name(&key, ",= ")?
+                .filter(|key| fields[..named].iter().all(|it| it.0 != *key));
+            fields.extend(key.zip(value));
+        }
+        // The server would take it for the start of a string.
+        if fields.iter().any(|(key, _)| key.contains('"')) {
+            return Err("a field key contains a double quote".to_owned());
+        }
+        let fields: Vec<_> = fields
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect();
         Ok(fields.join(","))
     }
 }
@@ -180,30 +228,26 @@ impl Text {
         let Some(text) = self.value(output)?.into_text()? else {
             return Ok(None);
         };
-        // The versions of the server disagree on what such a backslash escapes.
-        let mut after_backslash = text.split('\\').skip(1);
-        if after_backslash.any(|rest| rest.is_empty() || rest.starts_with([',', '=', ' ', '"']))
-            || text.contains(char::is_control)
-        {
-            let why = "a name or a tag contains a control character or an ambiguous backslash";
-            return Err(why.to_owned());
-        }
-        Ok((!text.is_empty()).then(|| escape(&text, special)))
+        escape_name(&text, special)
+    }
+
+    /// The members of a map, or of a JSON object in text.
+    fn members(&self, output: &Output<'_>) -> Result<Map<String, Value>, String> {
+        let Some(json) = self.value(output)?.into_bytes() else {
+            return Ok(Map::new());
+        };
+        serde_json::from_slice(&json)
+            .map_err(|_| "the value for the fields is not a JSON object".to_owned())
     }
 }
 
 impl Field {
     fn new(value: &str, holes: &mut IntoIter<Template>) -> Self {
-        let is_number = value
-            .strip_suffix(['i', 'u'])
-            .unwrap_or(value)
-            .parse::<f64>();
-        let is_bool = ["t", "f", "true", "false"].contains(&value.to_lowercase().as_str());
         match value {
             "\0" => Self::Any(Text::new(value, holes)),
             "\0i" => Self::Integer(Text::new("\0", holes), 'i'),
             "\0u" => Self::Integer(Text::new("\0", holes), 'u'),
-            _ if is_bool || is_number.is_ok_and(f64::is_finite) => Self::Constant(value.to_owned()),
+            _ if is_constant(value) => Self::Constant(value.to_owned()),
             _ => {
                 let inner = value.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
                 Self::String(Text::new(inner.unwrap_or(value), holes))
@@ -214,7 +258,7 @@ impl Field {
     fn render(&self, output: &Output<'_>) -> Result<Option<String>, String> {
         let string = |datum: Datum| {
             let text = datum.into_text()?;
-            Ok(text.map(|text| format!("\"{}\"", escape(&text, "\"\\"))))
+            Ok(text.as_deref().map(quote))
         };
         match self {
             Self::Constant(text) => Ok(Some(text.clone())),
@@ -238,6 +282,22 @@ fn integer(datum: Datum) -> Result<Option<i128>, String> {
     let number = text.map(|text| text.strip_suffix(".0").unwrap_or(&text).parse());
     let number = number.transpose();
     number.map_err(|_| "a timestamp or an integer field is not an integer".to_owned())
+}
+
+fn escape_name(text: &str, special: &str) -> Result<Option<String>, String> {
+    // The versions of the server disagree on what such a backslash escapes.
+    let mut after_backslash = text.split('\\').skip(1);
+    if after_backslash.any(|rest| rest.is_empty() || rest.starts_with([',', '=', ' ', '"']))
+        || text.contains(char::is_control)
+    {
+        let why = "a name or a tag contains a control character or an ambiguous backslash";
+        return Err(why.to_owned());
+    }
+    Ok((!text.is_empty()).then(|| escape(text, special)))
+}
+
+fn quote(text: &str) -> String {
+    format!("\"{}\"", escape(text, "\"\\"))
 }
 
 fn escape(text: &str, special: &str) -> String {
@@ -274,7 +334,7 @@ fn pair(text: &str) -> Result<(&str, &str), String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::{Value, json};
+    use serde_json::json;
 
     use super::*;
     use crate::harness::with_output;

@@ -2,6 +2,7 @@
 
 import contextlib
 import http.server
+import json
 import queue
 import threading
 import urllib.parse
@@ -236,6 +237,27 @@ def test_a_binary_payload_arrives_unchanged(database, start):
     bridge.finishes(2)
     stored = [row["data"] for row in database.rows()]
     assert stored == ([f"\\x{payload.hex()}" for payload in payloads] if is_postgresql else payloads)
+
+
+@each(InfluxDb)
+def test_ready_lines_arrive_and_a_malformed_message_spoils_no_other(database, start):
+    malformed = ['readings note="open', "readings temp=9\nreadings", "readings temp=9 soon", "readings,a=b\\\\ temp=9"]
+    lines = '# a comment\r\nreadings,clientid=a\\ b temp=1,note="x,\\"\ny" 5\r\n\nreadings,clientid=c temp=2,note="z"'
+    bridge = database.bridge(start, action=one_batch(5) | {"parameters.write_syntax": "${note}"})
+    bridge.publish(range(5), [*malformed, lines])
+    bridge.finishes(1, failed=4)
+    assert database.readings() == [(1, "a b", 'x,"\ny'), (2, "c", "z")]
+    assert database.rows()[0]["time"] == 5
+
+
+@each(InfluxDb)
+def test_all_members_of_an_object_become_fields(database, start):
+    members = {"a b,c=d": 1.5, "text": '"\nm v=1', "on": True, "none": None, "list": [1], "temp": 99}
+    bridge = database.bridge(start, action={"parameters.write_syntax": "readings ${note},temp=${temp} ${temp}"})
+    bridge.publish(range(4), [members, json.dumps(members), "v=1", {"a\nb": 1}])
+    bridge.finishes(2, failed=2)
+    stored = {"a b,c=d": 1.5, "text": '"\nm v=1', "on": True, "list": "[1]"}
+    assert database.rows() == [stored | {"time": temp, "temp": temp} for temp in range(2)]
 
 
 def test_influxdb_2_gets_its_token_organization_and_bucket(start):
