@@ -1,9 +1,12 @@
 //! EMQX's rules, connectors, actions, sources and schemas, and the `bridges` of versions before 5.4.
 
+mod hosted_kafka;
+
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use self::hosted_kafka::{CONFLUENT, EVENT_HUBS, Producers};
 use super::early_bridge;
 use crate::draft::Draft;
 use crate::section::{Fields, Section, flag, text};
@@ -36,6 +39,7 @@ struct Integration<'a> {
     draft: &'a mut Draft,
     /// The actions and sources that were translated, as `actions.http:name`.
     kept: BTreeSet<String>,
+    producers: Producers,
 }
 
 /// Translates the bridges, rules and schemas of `root`.
@@ -43,12 +47,16 @@ pub(crate) fn translate(root: &mut Section, draft: &mut Draft) {
     let mut all = Integration {
         draft,
         kept: BTreeSet::new(),
+        producers: Producers::of(root),
     };
     for role in ROLES.into_iter().chain(["bridges"]) {
         let mut kinds = root.take_section(role);
-        for (kind, mut named) in kinds.take_sections() {
-            let kind = current_type(&kind);
-            for (name, part) in named.take_sections() {
+        for (written, mut named) in kinds.take_sections() {
+            let kind = current_type(&written);
+            for (name, mut part) in named.take_sections() {
+                all.producers
+                    .translate((&written, &name), &mut part, all.draft);
+                let name = all.producers.name(&written, &name);
                 match TYPES.iter().find(|(known, _)| *known == kind) {
                     None => all.draft.lost(&part.name(), NO_TYPE),
                     Some((_, keys)) if role == "bridges" => all.bridge((kind, &name), keys, part),
@@ -77,7 +85,7 @@ pub(crate) fn translate(root: &mut Section, draft: &mut Draft) {
 
 fn current_type(kind: &str) -> &str {
     match kind {
-        "kafka" => "kafka_producer",
+        "kafka" | CONFLUENT | EVENT_HUBS => "kafka_producer",
         "webhook" => "http",
         other => other,
     }
@@ -271,6 +279,7 @@ impl Integration<'_> {
             return is_built_in.then(|| action.clone());
         };
         let (kind, name) = id.split_once(':')?;
+        let name = self.producers.name(kind, name);
         let id = format!("{}:{name}", current_type(kind));
         self.kept
             .contains(&format!("actions.{id}"))

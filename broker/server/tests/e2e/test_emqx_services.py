@@ -1,0 +1,77 @@
+"""HTTP services and hosted Kafka settings that were written for EMQX."""
+
+import re
+
+import pytest
+
+from backends import Http
+from bridges import ok
+from test_migrate import migrated
+from test_published_keys import BAD_USER_NAME_OR_PASSWORD, SERVER_UNAVAILABLE
+
+pytestmark = pytest.mark.skein
+FORM = "application/x-www-form-urlencoded; charset=utf-8"
+
+
+def test_answers_may_be_forms_and_requests_have_emqx_placeholders(start, request):
+    answers = {
+        "number": {"result": "allow", "is_superuser": 0, "acl": None},
+        "mislabelled": (FORM, '{"result": "allow"}'),
+        "root": (FORM, "result=allow&is_superuser=true"),
+        "denied": (FORM, "result=deny"),
+        "page": ("text/html", "no such page: /?a=b&result=allow"),
+    }
+    users, acl = Http(lambda fields: answers[fields["username"]]), Http(lambda _: (FORM, "result=allow"))
+    request.addfinalizer(users.stop)
+    request.addfinalizer(acl.stop)
+    body = {"all": "${proto_name} ${access} ${mountpoint}${topic}"}
+    broker = start(
+        {
+            "authentication": [{"backend": "http", "http": {"url": users.url()}}],
+            "authorization.sources": [{"type": "http", "http": {"url": acl.url(), "body": body}}],
+            "listeners.tcp.default.mountpoint": "m/${username}/",
+        }
+    )
+    assert broker.client(user="number", password=b"p").subscribe("t").code == 0
+    assert broker.client(user="mislabelled", password=b"p").publish("t", qos=1).code < 0x80
+    assert broker.client(user="root", password=b"p").subscribe("t").code == 0
+    assert [fields["all"] for _, _, fields in acl.asked] == ["mqtt 1 m/number/t", "mqtt 2 m/mislabelled/t"]
+    broker.dial().connect(code=BAD_USER_NAME_OR_PASSWORD, user="denied", password=b"p")
+    broker.expect_log("`result`")
+    broker.dial().connect(code=SERVER_UNAVAILABLE, user="page", password=b"p")
+
+
+def test_confluent_and_event_hubs_become_kafka_producers(start, tmp_path):
+    (tmp_path / "emqx.conf").write_text("""
+        connectors.kafka_producer.main { enable = false, bootstrap_hosts = "127.0.0.1:1" }
+        connectors.confluent_producer.main {
+          enable = false, bootstrap_hosts = "127.0.0.1:2", authentication { username = key, password = secret }
+        }
+        connectors.azure_event_hub_producer.hub {
+          enable = false, bootstrap_hosts = "127.0.0.1", authentication.password = "Endpoint=sb://hub/"
+          ssl.server_name_indication = servicebus.windows.net
+        }
+        actions.confluent_producer.out { enable = false, connector = main, parameters.topic = a }
+        actions.azure_event_hub_producer.out { enable = false, connector = hub, parameters.topic = b }
+        bridges.azure_event_hub_producer.old {
+          enable = false, bootstrap_hosts = "127.0.0.1:3", authentication.password = p, kafka.topic = c
+        }
+        rule_engine.rules.r {
+          sql = "SELECT * FROM \\"t\\""
+          actions = ["confluent_producer:out", "azure_event_hub_producer:out", "azure_event_hub_producer:old"]
+        }
+    """)
+    text = migrated(tmp_path, "emqx", "emqx.conf")
+    sections = re.findall(r"^(?:actions|connectors|rule_engine)\b.*\n(?:[ }\]].*\n)*", text, re.MULTILINE)
+    broker, found = start(text="".join(sections)), []
+    for name in ok(broker, "GET", "/rules/r")["actions"]:
+        action = ok(broker, "GET", f"/actions/{name}")
+        connector = ok(broker, "GET", f"/connectors/kafka_producer:{action['connector']}")
+        sasl = connector["authentication"]
+        assert connector["ssl"]["enable"] and sasl["mechanism"] == "plain"
+        found.append((action["parameters"]["topic"], connector["bootstrap_hosts"], sasl["username"]))
+    assert found == [
+        ("a", "127.0.0.1:2", "key"),
+        ("b", "127.0.0.1:9093", "$ConnectionString"),
+        ("c", "127.0.0.1:3", "$ConnectionString"),
+    ]
