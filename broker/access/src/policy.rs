@@ -13,7 +13,7 @@ use std::sync::Arc;
 use shard_engine::limits::DECISIONS_PER_CLIENT_MAX;
 use shard_engine::{
     Access, AclAction, AclRequest, AclRules, AuthDecision, CredentialKind, OwnedPrincipal,
-    Permission, Principal,
+    Permission, Principal, RuleChanges,
 };
 use store_model::UnixMillis;
 use wire_mqtt::ReasonCode;
@@ -201,7 +201,11 @@ impl Policy {
 
     /// Explains a decision. For diagnostics only: enforcement does not use it.
     #[must_use]
-    pub fn reason(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> DecisionReason<'_> {
+    pub fn reason<'a>(
+        &'a self,
+        principal: &Principal<'a>,
+        action: &AclAction<'_>,
+    ) -> DecisionReason<'a> {
         let client_rules = principal.grant.and_then(|grant| grant.rules.as_ref());
         let permission = client_rules.map(|rules| rules.permit(principal, action));
         if permission.is_some_and(|permission| permission != Permission::Undecided) {
@@ -387,6 +391,10 @@ impl Access for Policy {
     fn has_own_chain(&self, listener: &str) -> bool {
         let mut own_chains = self.settings.own_chain_listeners.iter();
         own_chains.any(|name| **name == *listener)
+    }
+
+    fn rule_changes(&self) -> Option<&dyn RuleChanges> {
+        Some(&self.dynamic_acl)
     }
 
     fn acl_version(&self) -> u64 {

@@ -6,6 +6,7 @@ use broker_api::BanFile;
 use serde_json::{Value, json};
 
 use crate::broker::{Broker, CliError, encoded, outcome};
+use crate::escape::one_line;
 use crate::import_file::ImportFile;
 use crate::{BansCommand, Outcome};
 
@@ -82,28 +83,44 @@ fn import(
     })?;
     file.check_count(bans.total, "bans")?;
     file.warn(&bans.warnings, errors)?;
-    let response = broker.request("POST", BULK, &bans.to_request());
-    let response = response.map_err(|error| file.add_path(error))?;
-    if json {
-        return Ok(writeln!(out, "{response}")?);
+    let mut added = 0;
+    for request in bans.requests() {
+        let response = broker.request("POST", BULK, &request);
+        if response.is_err() && added > 0 {
+            writeln!(errors, "skein: only the first {added} bans were added")?;
+        }
+        let response = response.map_err(|error| file.add_path(error))?;
+        let response: Value = serde_json::from_str(&response).unwrap_or_default();
+        added += response["added"].as_u64().unwrap_or_default();
     }
-    let response: Value = serde_json::from_str(&response).unwrap_or_default();
-    let added = response["added"].as_u64().unwrap_or_default();
+    if json {
+        return Ok(writeln!(out, "{}", json!({ "added": added }))?);
+    }
     Ok(writeln!(out, "{added} added")?)
 }
 
 fn list(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), CliError> {
-    let bans = broker.read(PATH)?;
-    if !json {
-        writeln!(out, "{:<13} {:<21} WHO", "BY", "UNTIL")?;
+    for page in 1_u32.. {
+        let bans = broker.read(&format!("{PATH}?page={page}&limit=10000"))?;
+        if page == 1 && !json {
+            writeln!(out, "{:<13} {:<21} WHO", "BY", "UNTIL")?;
+        }
+        print_page(&bans, json, out)?;
+        if bans["meta"]["hasnext"] != true {
+            break;
+        }
     }
+    Ok(())
+}
+
+fn print_page(bans: &Value, json: bool, out: &mut dyn Write) -> io::Result<()> {
     for ban in bans["data"].as_array().into_iter().flatten() {
         if json {
             writeln!(out, "{ban}")?;
             continue;
         }
         let text = |name: &str| ban[name].as_str().unwrap_or("-");
-        let (by, until, who) = (text("as"), text("until"), text("who"));
+        let (by, until, who) = (text("as"), text("until"), one_line(text("who")));
         match text("reason") {
             "" | "-" => writeln!(out, "{by:<13} {until:<21} {who}")?,
             reason => writeln!(out, "{by:<13} {until:<21} {who}  ({reason})")?,

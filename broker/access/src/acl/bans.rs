@@ -9,13 +9,14 @@
 //! A ban has the syntax of a rule's conditions. All conditions on a line must match.
 
 mod by;
+mod index;
 
 use core::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
 use shard_engine::{
-    Access, AclAction, AclRules, AuthDecision, CredentialKind, Permission, Principal,
+    Access, AclAction, AclRules, AuthDecision, CredentialKind, Permission, Principal, RuleChanges,
 };
 use store_model::UnixMillis;
 use wire_message::{Map, Seed};
@@ -26,6 +27,7 @@ use super::rule::Condition;
 use super::syntax::{RuleError, parse_conditions, without_comment};
 
 pub use by::BannedBy;
+pub use index::BanIndex;
 
 /// The ban list, checked on every connect. Exact names and single addresses are indexed.
 #[derive(Clone, Debug, Default)]
@@ -58,27 +60,6 @@ impl Bans {
             addresses: Map::with_hasher(seed),
             ..Self::default()
         }
-    }
-
-    /// Adds a ban that expires at `until`, or never.
-    ///
-    /// # Errors
-    ///
-    /// If the regular expression, address or network is invalid. The list is then unchanged.
-    pub fn add(
-        &mut self,
-        by: BannedBy,
-        value: &str,
-        until: Option<UnixMillis>,
-    ) -> Result<(), String> {
-        let text = format!("{} {value}", by.name()).into();
-        let conditions = vec![by.condition(value)?];
-        self.push(Ban {
-            conditions,
-            until,
-            text,
-        });
-        Ok(())
     }
 
     /// Parses a ban file, skipping blank lines and comments. The hash tables use `seed`.
@@ -225,7 +206,7 @@ impl Bans {
 #[derive(Debug)]
 pub struct BanFilter {
     /// Banned clients.
-    pub bans: Arc<Bans>,
+    pub bans: BanIndex,
     /// The policy for all other clients.
     pub rest: Arc<dyn Access>,
 }
@@ -263,6 +244,10 @@ impl Access for BanFilter {
         banned.or_else(|| self.rest.disconnect_reason(principal, now))
     }
 
+    fn may_filter(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
+        self.rest.may_filter(principal, action)
+    }
+
     fn permits_all(&self) -> bool {
         self.rest.permits_all()
     }
@@ -277,6 +262,10 @@ impl Access for BanFilter {
 
     fn is_decided_by(&self, rule: &str, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
         self.rest.is_decided_by(rule, principal, action)
+    }
+
+    fn rule_changes(&self) -> Option<&dyn RuleChanges> {
+        self.rest.rule_changes()
     }
 
     fn acl_version(&self) -> u64 {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use shard_engine::{
-    Access, AclAction, AclRules, AuthDecision, CredentialKind, Permission, Principal,
+    Access, AclAction, AclRules, AuthDecision, CredentialKind, Permission, Principal, RuleChanges,
 };
 use store_model::UnixMillis;
 use wire_mqtt::ReasonCode;
@@ -72,6 +72,10 @@ impl Access for PolicyTransition {
 
     fn has_own_chain(&self, listener: &str) -> bool {
         self.before.has_own_chain(listener) || self.after.has_own_chain(listener)
+    }
+
+    fn rule_changes(&self) -> Option<&dyn RuleChanges> {
+        self.after.rule_changes()
     }
 
     fn acl_version(&self) -> u64 {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use shard_engine::{AclAction, Principal};
+use shard_engine::{AclAction, Principal, RuleChanges as _};
 
 use super::{Policy, Source};
 use crate::acl::{DynamicAcl, RuleSet};

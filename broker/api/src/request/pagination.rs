@@ -24,6 +24,9 @@ const LIMIT_MAX: usize = 10_000;
 /// Rows that [`gather_if`] fetches in one step.
 const SCAN_ROWS: usize = 1000;
 
+/// Queries to each shard that count the rows of a filtered list. If they do not reach the end, the page has no count.
+const COUNT_QUERIES_MAX: usize = 64;
+
 /// A position in a list that spans shards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cursor {
@@ -77,6 +80,21 @@ pub(crate) struct PageSpec<C = Cursor> {
 }
 
 impl PageSpec {
+    /// The length of the whole list, if a page of `rows` rows shows where it ends.
+    pub(crate) fn count_if_last(&self, rows: usize, meta: &PageMeta) -> Option<u64> {
+        let is_last = self.page.is_some() && !meta.hasnext && (rows > 0 || self.skip == 0);
+        is_last.then(|| u64::from(self.skip) + rows as u64)
+    }
+
+    /// The metadata of this page, in a list of `count` rows.
+    pub(crate) fn counted(&self, count: usize) -> PageMeta {
+        PageMeta {
+            hasnext: (self.skip as usize).saturating_add(self.limit) < count,
+            count: Some(count as u64),
+            ..self.meta(None)
+        }
+    }
+
     /// A single page with all rows.
     pub(crate) fn everything() -> Self {
         Self {
@@ -138,12 +156,7 @@ pub(crate) fn page_of<T>(
     let paging = PageSpec::<Cursor>::new(None, page, limit)?;
     let (count, skip) = (all.len(), paging.skip as usize);
     let rows: Vec<_> = all.into_iter().skip(skip).take(paging.limit).collect();
-    let meta = PageMeta {
-        hasnext: skip.saturating_add(rows.len()) < count,
-        count: Some(count as u64),
-        ..paging.meta(None)
-    };
-    Ok((rows, meta))
+    Ok((rows, paging.counted(count)))
 }
 
 /// Pagination metadata.
@@ -159,7 +172,7 @@ pub(crate) struct PageMeta {
     /// Cursor of the next page, which is faster than `page`
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cursor: Option<String>,
-    /// Total number of rows on all pages. Missing if a filter is used
+    /// Total number of rows on all pages. May be missing if a filter is used, or if counting would take long
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) count: Option<u64>,
 }
@@ -208,6 +221,42 @@ pub(crate) async fn gather<F: Clone, T>(
     Ok((rows, paging.meta(next)))
 }
 
+/// Like [`gather`], and counts the matching rows if the page is requested by its number.
+pub(crate) async fn gather_counted<F: Clone, T>(
+    broker: &BrokerHandle,
+    paging: PageSpec,
+    filter: F,
+    to_query: fn(PageRequest<F>) -> AdminQuery,
+    from_reply: fn(AdminReply) -> Option<ListPage<T>>,
+) -> Result<(Vec<T>, PageMeta), Problem> {
+    let (rows, mut meta) = gather(broker, paging, filter.clone(), to_query, from_reply).await?;
+    meta.count = paging.count_if_last(rows.len(), &meta);
+    if meta.count.is_some() || paging.page.is_none() {
+        return Ok((rows, meta));
+    }
+    let mut count = 0;
+    for shard in broker.shards() {
+        let mut next = Some(ListCursor::default());
+        for _ in 0..COUNT_QUERIES_MAX {
+            let Some(from) = next else { break };
+            let query = to_query(PageRequest {
+                from,
+                skip: u32::MAX,
+                rows_max: 1,
+                filter: filter.clone(),
+            });
+            let batch = broker.query_shard(shard, query).await.and_then(from_reply);
+            let batch = batch.ok_or_else(Problem::shard_timeout)?;
+            (next, count) = (batch.next, count + u64::from(batch.skipped));
+        }
+        if next.is_some() {
+            return Ok((rows, meta));
+        }
+    }
+    meta.count = Some(count);
+    Ok((rows, meta))
+}
+
 /// Gathers a page of the rows that `keep` accepts, for conditions that shards can't evaluate. Pages have no cursor.
 pub(crate) async fn gather_if<F: Clone, T>(
     broker: &BrokerHandle,
@@ -238,13 +287,10 @@ pub(crate) async fn gather_if<F: Clone, T>(
     }
     let hasnext = rows.len() > paging.limit;
     rows.truncate(paging.limit);
-    Ok((
-        rows,
-        PageMeta {
-            hasnext,
-            ..paging.meta(None)
-        },
-    ))
+    let mut meta = paging.meta(None);
+    meta.hasnext = hasnext;
+    meta.count = paging.count_if_last(rows.len(), &meta);
+    Ok((rows, meta))
 }
 
 /// Sends a command to one shard after another until one applies it. Returns whether any did.

@@ -1,10 +1,12 @@
 //! The built-in database: users, bans and ACL rules that change at run time, stored in the data directory.
 
 mod bans;
+mod changed_names;
 #[cfg(test)]
 mod golden_tests;
 mod join_gate;
 mod legacy;
+mod legacy_limits;
 mod lww_map;
 mod rules;
 mod users;
@@ -16,18 +18,20 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use cluster_link::FeatureLevel;
 use ring::pbkdf2;
 use shard_engine::Access;
-use wire_message::Seed;
+use tokio::sync::watch;
+use wire_message::{ClientId, Seed};
 
 use crate::files::write_private;
 use crate::rng::random_bytes;
 
-pub(crate) use lww_map::{ChangeLogId, LwwMap, RemoteChanges};
+pub(crate) use lww_map::{ChangeLogId, Cursor, LwwMap, RemoteChanges};
 
 pub use bans::{Ban, BanError, BanStore};
 pub use join_gate::JoinGate;
-pub use rules::{OnExisting, RuleStore, RulesChange, RulesDifference, RulesError};
+pub use rules::{OnExisting, RuleStore, RuleTexts, RulesChange, RulesDifference, RulesError};
 pub use users::{UserChange, UserStore};
 
 /// PBKDF2 iterations for deriving the secret. They slow down brute force against the cluster's seed, which has only 64 bits.
@@ -79,6 +83,17 @@ impl DynamicAccess {
     #[must_use]
     pub fn wrap(&self, rest: Arc<dyn Access>) -> Arc<dyn Access> {
         self.gate.wrap(self.bans.wrap(rest))
+    }
+
+    /// Keeps the tables small while the cluster's feature level requires it.
+    pub(crate) fn follow_level(&self, level: &watch::Receiver<FeatureLevel>) {
+        self.bans.legacy_limits.follow(level);
+        self.rules.legacy_limits.follow(level);
+    }
+
+    /// Takes some of the names whose bans or rules have changed since the last call.
+    pub(crate) fn take_changed_names(&self) -> Vec<ClientId> {
+        [self.bans.changed.take(), self.rules.changed.take()].concat()
     }
 
     /// The replicated maps. The index identifies a map in the replication protocol, so new ones must be appended.

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use broker_access::{DecisionReason, Policy};
 use shard_engine::{
     Access, AclAction, AclRequest, AclRules, AuthDecision, CredentialKind, Credentials,
-    OwnedPrincipal, Permission, Principal,
+    OwnedPrincipal, Permission, Principal, RuleChanges,
 };
 use store_model::UnixMillis;
 use wire_mqtt::ReasonCode;
@@ -158,6 +158,10 @@ impl Access for Hooked {
 
     fn has_own_chain(&self, listener: &str) -> bool {
         self.rest.has_own_chain(listener)
+    }
+
+    fn rule_changes(&self) -> Option<&dyn RuleChanges> {
+        self.rest.rule_changes()
     }
 
     fn acl_version(&self) -> u64 {

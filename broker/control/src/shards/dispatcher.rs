@@ -5,6 +5,7 @@
 
 mod reports;
 mod rules;
+mod stored_rules;
 mod streams;
 
 use core::time::Duration;
@@ -18,8 +19,9 @@ use shard_engine::{
 use store_model::{Number, Release};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
-use wire_message::{Message, ShardId, TopicFilter};
+use wire_message::{ClientId, Message, ShardId, TopicFilter};
 
+use self::stored_rules::RuleLoader;
 use super::mailbox::Mailboxes;
 use super::packet_trace::{TraceEvents, TraceSubscribers};
 use super::snapshot::ShardMetrics;
@@ -37,7 +39,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 const REQUESTS_MAX: usize = 64;
 
 enum Request {
-    Access(Arc<dyn Access>, AccessChain),
+    Access(Arc<dyn Access>, AccessChain, Arc<[ClientId]>),
     Count(Vec<TopicFilter>),
     Effects(ShardId, RuleEffects, oneshot::Sender<AdminReply>),
     Query(ShardId, AdminQuery, oneshot::Sender<AdminReply>),
@@ -92,7 +94,13 @@ impl DispatcherHandle {
     ) -> Option<AdminReply> {
         let is_write = matches!(
             query,
-            AdminQuery::Publish(_) | AdminQuery::Cancel(_) | AdminQuery::Import(..)
+            AdminQuery::Publish(_)
+                | AdminQuery::Cancel(_)
+                | AdminQuery::Import(..)
+                | AdminQuery::CopyRetained(_)
+                | AdminQuery::CopySession(_)
+                | AdminQuery::Subscribe(_)
+                | AdminQuery::Unsubscribe(..)
         );
         let timeout = if is_write {
             WRITE_TIMEOUT
@@ -103,9 +111,15 @@ impl DispatcherHandle {
         tokio::time::timeout(timeout, response).await.ok()?
     }
 
-    /// Installs a policy and an access chain, and waits until each shard has the policy or has timed out.
-    pub(crate) async fn change_access(&self, access: Arc<dyn Access>, access_chain: AccessChain) {
-        self.send_and_wait(Request::Access(access, access_chain))
+    /// Installs a policy and an access chain, and waits until each shard has the policy or has timed out. By then,
+    /// it has been applied to the clients in `first`.
+    pub(crate) async fn change_access(
+        &self,
+        access: Arc<dyn Access>,
+        access_chain: AccessChain,
+        first: Arc<[ClientId]>,
+    ) {
+        self.send_and_wait(Request::Access(access, access_chain, first))
             .await;
     }
 
@@ -156,6 +170,7 @@ pub(crate) fn start(
     let group_seen = Arc::new(Notify::new());
     tokio::spawn(
         Dispatcher {
+            loader: RuleLoader::new(Arc::clone(&auth.access_chain().dynamic.rules), &mailboxes),
             mailboxes,
             auth,
             authorizer,
@@ -180,6 +195,7 @@ pub(crate) fn start(
 }
 
 struct Dispatcher {
+    loader: RuleLoader,
     mailboxes: Mailboxes,
     auth: AuthWorkers,
     authorizer: ExternalAuthorizer,
@@ -219,9 +235,12 @@ impl Dispatcher {
             };
             tokio::select! {
                 request = inbox.recv() => match request {
-                    Some(Request::Access(access, access_chain)) => {
+                    Some(Request::Access(access, access_chain, first)) => {
                         self.auth.set_access_chain(access_chain);
                         self.broadcast(|| ControlInput::Access(Arc::clone(&access))).await;
+                        if !first.is_empty() {
+                            self.broadcast(|| ControlInput::Recheck(Arc::clone(&first))).await;
+                        }
                     }
                     Some(Request::MemoryPressure(pressure)) => {
                         self.broadcast(|| ControlInput::MemoryPressure(pressure)).await;
@@ -318,6 +337,12 @@ impl Dispatcher {
                     .report_from_shard(self.auth.access_chain(), &denial);
             }
             ControlOutput::DeniedMore(count) => self.denials.report_count(count),
+            ControlOutput::LoadRules {
+                connection,
+                client,
+                username,
+            } => self.loader.load(shard, connection, client, username),
+            ControlOutput::RulesApplied(version) => self.loader.set_applied(shard, version),
             ControlOutput::GroupSeen => self.group_seen.notify_one(),
             ControlOutput::Reply { id, reply } => {
                 // The caller may be gone.
@@ -329,19 +354,12 @@ impl Dispatcher {
                 gauges,
                 latencies: delays,
             } if id == self.report_id => {
-                let Some(pending) = &mut self.pending else {
-                    return;
+                let metrics = ShardMetrics {
+                    counters: *counters,
+                    gauges,
+                    latencies: *delays,
                 };
-                if let Some(report) = pending.reports.get_mut(shard.index()) {
-                    *report = Some(ShardMetrics {
-                        counters: *counters,
-                        gauges,
-                        latencies: *delays,
-                    });
-                }
-                if pending.reports.iter().all(Option::is_some) {
-                    self.complete_reports();
-                }
+                self.add_report(shard, metrics);
             }
             // Fails only during shutdown.
             ControlOutput::Rule(report) => _ = self.rule_reports.send(report),
@@ -387,6 +405,18 @@ impl Dispatcher {
     async fn send(&self, shard: ShardId, input: ControlInput) {
         // Fails only during shutdown.
         let _ = self.mailboxes.to_shards.send((shard, input)).await;
+    }
+
+    fn add_report(&mut self, shard: ShardId, metrics: ShardMetrics) {
+        let Some(pending) = &mut self.pending else {
+            return;
+        };
+        if let Some(report) = pending.reports.get_mut(shard.index()) {
+            *report = Some(metrics);
+        }
+        if pending.reports.iter().all(Option::is_some) {
+            self.complete_reports();
+        }
     }
 
     fn complete_reports(&mut self) {

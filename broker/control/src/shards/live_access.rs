@@ -57,6 +57,8 @@ impl LiveAccess {
 
     /// Adds the dynamic rules, hooks, bans and join gate to the configured policy, and installs it on the shards.
     async fn install(&self, ActiveChain { before, chain }: &ActiveChain) {
+        // Taken first, so that the snapshots contain the changes of these names.
+        let changed = self.dynamic.take_changed_names().into();
         let rules = &self.dynamic.rules;
         let policy = Arc::new(chain.policy.with_dynamic_acl(rules.dynamic_acl()));
         let chain = AccessChain {
@@ -71,7 +73,7 @@ impl LiveAccess {
             None => policy,
         };
         let access = self.dynamic.wrap(chain.with_hooks(access));
-        self.dispatcher.change_access(access, chain).await;
+        self.dispatcher.change_access(access, chain, changed).await;
     }
 
     /// See [`crate::BrokerHandle::set_access_hooks`].

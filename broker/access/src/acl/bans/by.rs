@@ -60,31 +60,28 @@ impl BannedBy {
         Self::ALL.into_iter().find(|by| by.name() == name)
     }
 
-    pub(super) fn condition(self, value: &str) -> Result<Condition, String> {
-        let names = || -> Result<Names, String> {
-            let mut names = Names::default();
-            if self.is_pattern() {
-                names
-                    .push_pattern(value)
-                    .map_err(|error| error.to_string())?;
-            } else {
-                names.push(value);
-            }
-            Ok(names)
-        };
-        Ok(match self {
-            Self::ClientId | Self::ClientIdPattern => Condition::Client(names()?),
-            Self::Username | Self::UsernamePattern => Condition::User(names()?),
-            Self::Address => {
-                let address = value.parse::<IpAddr>();
-                let address = address.map_err(|_| format!("`{value}` is not an IP address"))?;
-                Condition::Address(vec![address.to_canonical().into()])
-            }
-            Self::Network => {
-                let network = value.parse::<IpNet>();
-                let network = network.map_err(|_| format!("`{value}` is not a network"))?;
-                Condition::Address(vec![canonical(network)])
-            }
+    /// Compiles the value of a ban by regular expression.
+    pub(super) fn pattern(self, value: &str) -> Result<Condition, String> {
+        let mut names = Names::default();
+        names
+            .push_pattern(value)
+            .map_err(|error| error.to_string())?;
+        Ok(if self == Self::ClientIdPattern {
+            Condition::Client(names)
+        } else {
+            Condition::User(names)
         })
+    }
+
+    /// Parses the value of a ban by address or network.
+    pub(super) fn network(self, value: &str) -> Result<IpNet, String> {
+        if self == Self::Address {
+            let address = value.parse::<IpAddr>();
+            let address = address.map_err(|_| format!("`{value}` is not an IP address"))?;
+            return Ok(address.to_canonical().into());
+        }
+        let network = value.parse::<IpNet>();
+        let network = network.map_err(|_| format!("`{value}` is not a network"))?;
+        Ok(canonical(network).trunc())
     }
 }

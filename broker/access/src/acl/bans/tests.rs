@@ -75,7 +75,7 @@ fn an_unverified_name_does_not_evade_a_ban_on_anonymous_clients() {
 
 #[test]
 fn bans_can_be_added_one_by_one() {
-    let mut bans = Bans::new(Seed(1));
+    let mut bans = BanIndex::default();
     for (by, text) in [
         (BannedBy::ClientId, "~x"),
         (BannedBy::ClientIdPattern, "bot-.*"),
@@ -86,7 +86,7 @@ fn bans_can_be_added_one_by_one() {
         (BannedBy::Network, "::ffff:203.0.113.0/120"),
     ] {
         assert_eq!(BannedBy::named(by.name()), Some(by));
-        bans.add(by, text, Some(UnixMillis(5))).expect(text);
+        bans.add(by, &text.into(), Some(UnixMillis(5))).expect(text);
     }
     for (client, username, address, banned) in [
         ("~x", None, "::1", true),
@@ -112,9 +112,22 @@ fn bans_can_be_added_one_by_one() {
         (BannedBy::Address, "198.51.100.0/24"),
         (BannedBy::Network, "everywhere"),
     ] {
-        assert!(bans.add(by, text, None).is_err(), "{text}");
+        assert!(bans.add(by, &text.into(), None).is_err(), "{text}");
     }
-    assert_eq!(bans.len(), 7);
+}
+
+#[test]
+fn a_network_stays_banned_until_each_spelling_is_removed() {
+    let mut bans = BanIndex::default();
+    let spellings = ["10.0.0.0/8", "10.1.1.1/8"].map(Arc::from);
+    for who in &spellings {
+        bans.add(BannedBy::Network, who, None).expect("valid");
+    }
+    for who in &spellings {
+        assert!(bans.is_banned(&test_client("c", None, "10.2.3.4"), UnixMillis(0)));
+        bans.remove(BannedBy::Network, who);
+    }
+    assert!(bans.is_empty());
 }
 
 #[test]

@@ -1,8 +1,8 @@
-//! Tests of the dynamic ACL's precedence, limits, sharing and formatting.
+//! Tests of the dynamic ACL's precedence, history and formatting.
 
 use proptest::prelude::*;
 use serde_json::json;
-use shard_engine::{Access, AclRules as _, Permission};
+use shard_engine::{Access, AclRules as _, Grant, Permission};
 
 use super::*;
 use crate::acl::fixtures::{principal, publish};
@@ -25,7 +25,16 @@ fn changed(acl: &DynamicAcl, lines: &str) -> DynamicAcl {
             }
         }
     }
-    acl.changed(all).expect("within the limits")
+    let changes = all.into_iter().map(|(scope, name, rules)| {
+        let before = acl.history(scope, &name).map(|it| Arc::clone(&it.current));
+        ListChange {
+            scope,
+            name: name.into(),
+            before: Some(before.unwrap_or_default()),
+            after: Arc::new(rules.into()),
+        }
+    });
+    acl.changed(&changes.collect::<Vec<_>>())
 }
 
 fn test_client<'a>(client: &'a str, username: Option<&'a str>, is_user: bool) -> Principal<'a> {
@@ -60,7 +69,6 @@ fn scopes_are_evaluated_as_client_then_user_then_all() {
         );
         assert_eq!(allocated.count_total, 0);
     }
-    assert_eq!(acl.rules(RuleScope::Client, "c").len(), 2);
     assert_eq!(
         [RuleScope::Client, RuleScope::User, RuleScope::All].map(|scope| acl.count(scope)),
         [1; 3]
@@ -72,88 +80,36 @@ fn expressions_count_for_the_memory_that_they_take() {
     let record =
         json!({"permission": "allow", "action": "all", "topic": "a", "clientid_re": "[a-z]{8}"});
     let rule = DynamicRule::of_record(&record).expect("valid");
-    let lists = |names: usize| {
-        let rules = vec![rule.clone(); 100];
-        (0..names).map(move |name| (RuleScope::User, name.to_string().into(), rules.clone()))
-    };
-    let acl = DynamicAcl::default();
-    assert!(acl.changed(lists(100)).is_ok());
-    assert_eq!(acl.changed(lists(4000)).err(), Some(DynamicAclError::Full));
+    assert!((2..=50).contains(&rule.weight()));
 }
 
 #[test]
-fn an_update_shares_unchanged_partitions() {
-    let lines: Vec<_> = (0..1000)
-        .map(|number| format!("allow client c{number} publish a"))
-        .collect();
-    let before = changed(&DynamicAcl::default(), &lines.join("\n"));
-    let after = changed(&before, "deny client c7 publish a");
-    let shared = |one: &DynamicAcl, other: &DynamicAcl| {
-        let partitions = one.content.partitions.iter().zip(&other.content.partitions);
-        partitions
-            .filter(|(one, other)| Arc::ptr_eq(one, other))
-            .count()
+fn a_copy_takes_over_when_its_change_is_trimmed() {
+    let first = changed(&DynamicAcl::default(), "allow user u publish a");
+    let grant = Grant {
+        stored_rules: first.updated(&test_client("c", Some("u"), false)),
+        ..Grant::default()
     };
-    assert_eq!(shared(&before, &after), 255);
-    let effect = |acl: &DynamicAcl| {
-        acl.decide(&test_client("c7", None, false), &publish("a"))
-            .map(|(_, rule)| rule.effect)
+    let client = |is_user| Principal {
+        grant: Some(&grant),
+        ..test_client("c", Some("u"), is_user)
     };
-    assert_eq!(
-        (effect(&before), effect(&after)),
-        (Some(Effect::Allow), Some(Effect::Deny))
-    );
-    let deleted = after
-        .changed([(RuleScope::Client, "c7".into(), Vec::new())])
-        .expect("within the limits");
-    assert_eq!(
-        (effect(&deleted), deleted.count(RuleScope::Client)),
-        (None, 999)
-    );
-    assert_eq!(deleted.names().count(), 999);
-}
+    let effect = |acl: &DynamicAcl, is_user| {
+        acl.decide(&client(is_user), &publish("a"))
+            .map(|it| it.1.effect)
+    };
+    let trimmed = first.trimmed(1);
+    assert_eq!((trimmed.weight(), trimmed.count(RuleScope::User)), (0, 1));
+    assert_eq!(effect(&trimmed, true), Some(Effect::Allow));
+    assert_eq!(effect(&trimmed, false), None, "the name is not verified");
+    assert_eq!(effect(&trimmed.cleared(), true), None);
+    assert!(first.updated(&client(true)).is_none() && trimmed.updated(&client(true)).is_none());
+    assert!(!trimmed.is_unchanged_since(0, &client(true), &publish("b")));
 
-#[test]
-fn rules_have_bounds() {
-    let rule = DynamicRule {
-        effect: Effect::Allow,
-        conditions: Box::default(),
-        actions: Actions::ALL,
-        topic: Pattern::Exactly("a".into()),
-    };
-    let lists = |names: usize, rules: usize| {
-        let rules = vec![rule.clone(); rules];
-        (0..names).map(move |name| (RuleScope::User, name.to_string().into(), rules.clone()))
-    };
-    let acl = DynamicAcl::default();
-    assert_eq!(
-        acl.changed(lists(1, 101)).err(),
-        Some(DynamicAclError::ListFull("the user `0`".to_owned()))
-    );
-    let full = acl.changed(lists(5000, 100)).expect("within the limits");
-    assert_eq!(
-        full.changed(lists(1, 100))
-            .map(|acl| acl.count(RuleScope::User))
-            .ok(),
-        Some(5000)
-    );
-    let more = (RuleScope::All, Box::default(), vec![rule.clone()]);
-    assert_eq!(
-        full.changed([more.clone()]).err(),
-        Some(DynamicAclError::Full)
-    );
-    let long = DynamicRule {
-        topic: Pattern::Exactly("a/".repeat(30_000).into()),
-        ..rule.clone()
-    };
-    let lists_of = |count: usize| {
-        let rules = vec![long.clone(); 10];
-        (0..count).map(move |name| (RuleScope::Client, name.to_string().into(), rules.clone()))
-    };
-    assert!(acl.changed(lists_of(9)).is_ok());
-    assert_eq!(acl.changed(lists_of(10)).err(), Some(DynamicAclError::Full));
-    let less = full.changed(lists(1, 99)).expect("fewer than before");
-    assert!(less.changed([more]).is_ok());
+    let second = changed(&first, "deny user u publish a").trimmed(1);
+    assert_eq!(effect(&second, true), Some(Effect::Deny));
+    assert!(second.updated(&client(true)).is_some());
+    assert!(!second.is_unchanged_since(1, &client(true), &publish("a")));
 }
 
 /// A cached backend decision stays valid while the local sources give the same result.
@@ -182,8 +138,8 @@ fn an_update_invalidates_only_affected_decisions() {
         (1, 0, c, "b", false),
         (1, 0, c, "d", true),
         (1, 0, other, "b", true),
-        // The change was reverted.
-        (2, 0, c, "a", true),
+        // The change was reverted, but the client may have acted on it.
+        (2, 0, c, "a", false),
         (2, 1, c, "a", false),
         (2, 1, other, "d", false),
         (2, 2, other, "d", true),

@@ -6,11 +6,12 @@ mod file;
 mod record;
 pub(crate) mod transfer;
 
+use std::io;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::http::StatusCode;
-use broker_access::{RuleList, RuleScope};
+use broker_access::{ParsedRules, RuleList, RuleScope};
 use broker_control::{BrokerHandle, OnExisting, RuleStore, RulesChange, RulesError};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -102,8 +103,10 @@ impl From<Existing> for OnExisting {
 impl From<RulesError> for Problem {
     fn from(error: RulesError) -> Self {
         let code = match error {
-            RulesError::Full(_) => ErrorCode::BadRequest,
-            RulesError::Io(_) => ErrorCode::ServiceUnavailable,
+            RulesError::Full | RulesError::ListFull(_) => ErrorCode::BadRequest,
+            RulesError::Busy | RulesError::Incomplete(..) | RulesError::Io(_) => {
+                ErrorCode::ServiceUnavailable
+            }
             RulesError::Exists(_) => ErrorCode::AlreadyExists,
         };
         Self::new(code, error.to_string())
@@ -116,6 +119,20 @@ async fn rules(broker: &BrokerHandle) -> Result<Arc<RuleStore>, Problem> {
         let message = "`authorization.sources` has no entry with `type = built_in_database`, so these rules would have no effect";
         Problem::not_found(message)
     })
+}
+
+/// Reads the rules of one owner.
+async fn find(
+    broker: &BrokerHandle,
+    scope: RuleScope,
+    name: &str,
+) -> Result<Arc<ParsedRules>, Problem> {
+    let (rules, name) = (rules(broker).await?, name.to_owned());
+    run_blocking(move || rules.find(scope, &name).map_err(|error| unreadable(&error))).await
+}
+
+pub(super) fn unreadable(error: &io::Error) -> Problem {
+    Problem::unavailable(error.to_string())
 }
 
 fn scope(kind: &str) -> Result<RuleScope, Problem> {
@@ -165,17 +182,18 @@ pub(crate) async fn list_rules(
     let (scope, rules) = (scope(&kind)?, rules(&broker).await?);
     run_blocking(move || {
         let list = |after: Option<&str>, limit: usize| {
-            let found = rules.list(scope, after, limit);
-            found.map_err(|error| Problem::unavailable(error.to_string()))
+            let names = rules
+                .names(scope, after, limit)
+                .map_err(|error| unreadable(&error))?;
+            Ok(names.into_iter().map(|name| (name, ())).collect())
         };
         let (data, meta) = match filter.part(scope)? {
-            Some(part) => search_by_name(&query, list, |name, _| name.contains(&part))?,
+            Some(part) => search_by_name(&query, list, |name, ()| name.contains(&part))?,
             None => page_by_name(&query, rules.dynamic_acl().count(scope), list)?,
         };
-        let data = data
-            .iter()
-            .map(|(name, rules)| OwnRules::new(scope, name, rules));
-        let data = data.collect();
+        let own = |name: &str| Ok(OwnRules::new(scope, name, &rules.find(scope, name)?));
+        let data: io::Result<_> = data.iter().map(|(name, ())| own(name)).collect();
+        let data = data.map_err(|error| unreadable(&error))?;
         Ok(Json(RulesPage { data, meta }))
     })
     .await
@@ -208,8 +226,8 @@ pub(crate) async fn show_rules(
     broker: BrokerHandle,
     PathParams((kind, name)): PathParams<(String, String)>,
 ) -> Result<Json<OwnRules>, Problem> {
-    let (scope, acl) = (scope(&kind)?, rules(&broker).await?.dynamic_acl());
-    match acl.rules(scope, &name) {
+    let scope = scope(&kind)?;
+    match &find(&broker, scope, &name).await?[..] {
         [] => Err(no_rules()),
         rules => Ok(Json(OwnRules::new(scope, &name, rules))),
     }
@@ -244,9 +262,8 @@ pub(crate) async fn delete_rules(
 /// Show the ACL rules for all clients, which are evaluated after those of clients and users
 #[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", responses((status = 200, body = OwnRules)))]
 pub(crate) async fn show_rules_of_all(broker: BrokerHandle) -> Result<Json<OwnRules>, Problem> {
-    let acl = rules(&broker).await?.dynamic_acl();
-    let rules = acl.rules(RuleScope::All, "");
-    Ok(Json(OwnRules::new(RuleScope::All, "", rules)))
+    let rules = find(&broker, RuleScope::All, "").await?;
+    Ok(Json(OwnRules::new(RuleScope::All, "", &rules)))
 }
 
 /// Set the ACL rules for all clients; by default they replace the existing ones

@@ -5,19 +5,22 @@ pub(crate) mod file;
 use axum::Json;
 use axum::http::{StatusCode, Uri};
 use broker_access::BannedBy;
-use broker_control::{Ban, BanError, BrokerHandle};
+use broker_control::{Ban, BanError, BanStore, BrokerHandle};
 use serde::{Deserialize, Serialize};
 use store_model::UnixMillis;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::request::{
     AuditNames, Audited, Body, ErrorCode, PageMeta, PageSpec, Parameters, PathParams, Problem,
-    page_of, time,
+    run_blocking, time,
 };
 use crate::routes::context::Context;
 
-/// Size limit of a bulk request, enough for the maximum number of bans.
+/// Size limit of a bulk request. A larger one is refused.
 pub(crate) const LIST_BYTES_MAX: usize = 8 << 20;
+
+/// The page size of a request without `page` and `limit`.
+const UNPAGED_LIMIT: usize = 10_000;
 
 /// A ban
 #[derive(Debug, Deserialize, Serialize, ToSchema)]
@@ -54,7 +57,7 @@ pub(crate) struct BanView {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct BansQuery {
-    /// Page number, from 1. Without this and `limit`, all bans are on one page
+    /// Page number, from 1. Without this and `limit`, the page has up to 10000 bans
     #[param(minimum = 1)]
     page: Option<u32>,
     /// Rows per page
@@ -74,21 +77,54 @@ pub(crate) struct BansQuery {
     like_peerhost: Option<String>,
     /// Bans of networks that contain this text
     like_peerhost_net: Option<String>,
+    /// Bans of any kind whose value contains this text
+    like_who: Option<String>,
+    /// Bans of any kind with exactly this value
+    who: Option<String>,
 }
 
 impl BansQuery {
-    fn matches(&self, ban: &Ban) -> bool {
-        let (kind, who) = (ban.by.name(), &*ban.who);
+    /// The matching bans after the first `skip`, and the number of all.
+    fn read(&self, bans: &BanStore, skip: usize, limit: usize) -> (Vec<Ban>, usize) {
+        let now = time::now();
+        let exact = [&self.clientid, &self.username, &self.peerhost, &self.who];
+        let parts = [
+            &self.like_clientid,
+            &self.like_username,
+            &self.like_peerhost,
+            &self.like_peerhost_net,
+            &self.like_who,
+        ];
+        if let Some(who) = exact.into_iter().flatten().next() {
+            let kinds = BannedBy::ALL
+                .into_iter()
+                .filter(|by| self.matches(*by, who));
+            let found = kinds.filter_map(|by| bans.find(by, who, now));
+            (
+                found.clone().skip(skip).take(limit).collect(),
+                found.count(),
+            )
+        } else if parts.into_iter().any(Option::is_some) {
+            bans.search(|by, who| self.matches(by, who), skip, limit, now)
+        } else {
+            bans.page(skip, limit, now)
+        }
+    }
+
+    fn matches(&self, by: BannedBy, who: &str) -> bool {
+        let kind = by.name();
         let exact = [
             ("clientid", &self.clientid),
             ("username", &self.username),
             ("peerhost", &self.peerhost),
+            (kind, &self.who),
         ];
         let parts = [
             ("clientid", &self.like_clientid),
             ("username", &self.like_username),
             ("peerhost", &self.like_peerhost),
             ("peerhost_net", &self.like_peerhost_net),
+            (kind.trim_end_matches("_re"), &self.like_who),
         ];
         let has_part = |of, part: &str| kind.trim_end_matches("_re") == of && who.contains(part);
         exact
@@ -112,7 +148,7 @@ impl Audited for BanView {
     }
 }
 
-/// All bans
+/// A page of bans
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Bans {
     data: Vec<BanView>,
@@ -183,20 +219,19 @@ pub(crate) async fn list_bans(
     broker: BrokerHandle,
     Parameters(query): Parameters<BansQuery>,
 ) -> Result<Json<Bans>, Problem> {
-    let mut bans = broker.bans(time::now());
-    bans.retain(|ban| query.matches(ban));
-    let (bans, meta) = if query.page.is_some() || query.limit.is_some() {
-        page_of(bans, query.page, query.limit)?
+    let is_paged = query.page.is_some() || query.limit.is_some();
+    let limit = if is_paged {
+        query.limit
     } else {
-        let all = PageSpec {
-            limit: bans.len().max(1),
-            page: Some(1),
-            ..PageSpec::everything()
-        };
-        let mut meta = all.meta(None);
-        meta.count = Some(bans.len() as u64);
-        (bans, meta)
+        Some(UNPAGED_LIMIT)
     };
+    let mut paging: PageSpec = PageSpec::new(None, query.page, limit)?;
+    let (skip, limit) = (paging.skip as usize, paging.limit);
+    let (bans, count) = run_blocking(move || Ok(query.read(&broker.bans(), skip, limit))).await?;
+    if !is_paged {
+        (paging.page, paging.limit) = (Some(1), bans.len().max(1));
+    }
+    let meta = paging.counted(count);
     let data = bans.into_iter().map(BanView::from).collect();
     Ok(Json(Bans { data, meta }))
 }

@@ -163,9 +163,9 @@ async fn describe(broker: &BrokerHandle, ids: Vec<Box<str>>) -> Result<Vec<Devic
     })?;
     let (is_complete, now) = (failed.is_empty(), wall_time().0);
     cluster::report(failed);
-    let revocations = revoke::revocations(broker, BannedBy::ClientId);
     let devices = ids.into_iter().map(|clientid| {
-        let (presence, revoked_at) = (found.remove(&clientid), revocations.get(&clientid));
+        let presence = found.remove(&clientid);
+        let revoked_at = revoke::revoked_at(broker, BannedBy::ClientId, &clientid);
         let state = match &presence {
             _ if revoked_at.is_some() => DeviceState::Revoked,
             Some(presence) if presence.is_connected => DeviceState::Online,
@@ -177,7 +177,7 @@ async fn describe(broker: &BrokerHandle, ids: Vec<Box<str>>) -> Result<Vec<Devic
         Device {
             clientid,
             state,
-            revoked_at: revoked_at.copied().map(time::text),
+            revoked_at: revoked_at.map(time::text),
             offline_for: offline
                 .map(|it| Duration::from_millis(now.saturating_sub(it.last.seen_at))),
             presence: presence.map(Into::into),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use axum::Json;
 use broker_access::Policy;
 use broker_config::{Changes, GatewayKind, is_at_or_below};
-use broker_control::{BrokerHandle, OnExisting, RulesChange};
+use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use shard_engine::{
@@ -310,24 +310,18 @@ pub(crate) async fn preview_access(
 ) -> Result<Json<AccessImpact>, Problem> {
     let _permit = candidate::test_permit()?;
     let values = change.take_values(&context)?;
-    let rules = if change.clear_rules {
-        Some(RulesChange::Clear)
-    } else if change.rules.is_empty() {
-        None
-    } else {
-        let lists: Result<Vec<_>, String> =
-            change.rules.into_iter().map(OwnRules::into_list).collect();
-        Some(RulesChange::Set(
-            lists.map_err(Problem::bad_request)?,
-            OnExisting::Replace,
-        ))
-    };
+    let lists: Result<Vec<_>, String> = change.rules.into_iter().map(OwnRules::into_list).collect();
+    let lists = lists.map_err(Problem::bad_request)?;
     let before = context.broker.access_chain().await;
     let mut chain = candidate::load(&context, values.clone()).await?;
     // Large rule sets and user files are slow to build and to free.
     let after = run_blocking(move || {
-        if let Some(rules) = rules {
-            let rules = chain.dynamic.rules.preview(rules)?;
+        if change.clear_rules || !lists.is_empty() {
+            let rules = if change.clear_rules {
+                chain.dynamic.rules.dynamic_acl().cleared()
+            } else {
+                chain.dynamic.rules.preview(lists)?
+            };
             chain.policy = Arc::new(chain.policy.with_dynamic_acl(rules));
         }
         Ok(chain)

@@ -1,13 +1,14 @@
 //! Testing credentials and the ACL, for a hypothetical or a connected client.
 
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use shard_engine::{
-    Access as _, AclRequest, AdminQuery, AdminReply, CredentialKind, Credentials, OwnedPrincipal,
-    PageRequest, Permission,
+    Access as _, AclRequest, AdminQuery, AdminReply, CredentialKind, Credentials, Grant,
+    OwnedPrincipal, PageRequest, Permission,
 };
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{ClientId, FilterRef, FilterTarget, TopicRef};
@@ -116,7 +117,18 @@ impl AclQuery {
         )?;
         let access = broker.access_chain().await;
         client.is_user = client.username.is_some() && access.policy.authenticates_usernames();
-        Ok(client)
+        run_blocking(move || {
+            let rules = &access.dynamic.rules;
+            let loaded = rules.load(client.client.as_str(), client.username.as_deref());
+            client.grant = Some(Arc::new(Grant {
+                stored_rules: loaded
+                    .map_err(|error| super::acl::unreadable(&error))?
+                    .rules,
+                ..Grant::default()
+            }));
+            Ok(client)
+        })
+        .await
     }
 
     fn is_plain_subscription(&self) -> bool {

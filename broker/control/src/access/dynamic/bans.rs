@@ -1,6 +1,9 @@
 //! The built-in ban list.
 //!
-//! Bans are few, so all of them are also in memory. On disk each is a JSON object, keyed by its kind and value.
+//! All bans are also in memory, so that a shard refuses a client without I/O. On disk each is a JSON object, keyed by its kind
+//! and value.
+
+mod list;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,26 +11,34 @@ use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::{Arc, Mutex, RwLock};
 
-use broker_access::{BanFilter, BannedBy, Bans};
+use broker_access::{BanFilter, BanIndex, BannedBy};
 use serde_json::{Value, json};
 use shard_engine::{Access, OwnedPrincipal};
 use store_model::UnixMillis;
 use tracing::warn;
-use wire_message::Seed;
 
+use self::list::{BanId, BanList};
+use super::changed_names::ChangedNames;
+use super::legacy_limits::{BANS_MAX, LegacyLimits};
 use super::lww_map::{LwwMap, RemoteChanges};
+use crate::clock::wall_time;
 use crate::process::MemoryAllowance;
 use crate::sync::{locked, read_locked, write_locked};
 
 /// Size of the table's cache, which comes on top of the in-memory list.
-const CACHE_BYTES: usize = 256 << 10;
+const CACHE_BYTES: usize = 4 << 20;
 
 /// The version of the storage format.
 const FORMAT: &[u8] = b"1";
 
-/// Maximum number of bans. Full: new ones are refused, unless replicated from another node. Larger lists belong in
-/// `banned.file`.
-const BANS_MAX: usize = 10_000;
+/// The approximate memory that a ban takes while it is added.
+const BAN_BYTES: usize = 400;
+
+/// Number of bans per write when all are removed.
+const CLEAR_BATCH: usize = 10_000;
+
+/// A change removes up to this many more expired bans than it adds.
+const PURGE_BATCH: usize = 256;
 
 /// Maximum number of bans by regular expression; each is matched against every new client and may take megabytes. Full: new
 /// ones are refused, unless replicated from another node.
@@ -53,8 +64,10 @@ pub struct Ban {
 /// Why a change to the ban list failed. The list is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum BanError {
-    /// The limit on bans is reached.
-    #[error("the limit of {BANS_MAX} bans is reached; put further ones in `banned.file`")]
+    /// An older node could not handle more bans.
+    #[error(
+        "the limit of {BANS_MAX} bans is reached, which applies below feature level 3; upgrade all nodes first"
+    )]
     Full,
     /// The limit on bans by regular expression is reached.
     #[error("the limit of {PATTERNS_MAX} bans by regular expression is reached")]
@@ -62,7 +75,7 @@ pub enum BanError {
     /// The list can't be written.
     #[error("the list of bans can't be written: {0}")]
     Io(#[from] io::Error),
-    /// The banned value or pattern is invalid.
+    /// The banned value or pattern is invalid, or memory is short.
     #[error("{0}")]
     Invalid(String),
 }
@@ -70,22 +83,20 @@ pub enum BanError {
 /// The bans that operators manage at run time.
 #[derive(Debug, Default)]
 pub struct BanStore {
-    /// Replaced as a whole, so that readers never wait for the disk.
-    compiled: RwLock<Compiled>,
+    /// Not locked during I/O, so that readers never wait for the disk.
+    list: RwLock<BanList>,
+    /// The same bans, as a snapshot for the shards.
+    index: RwLock<BanIndex>,
     /// Serializes changes.
     write_lock: Mutex<()>,
     /// `None` if the bans are not persisted.
     map: Option<LwwMap>,
+    pub(super) legacy_limits: LegacyLimits,
+    pub(super) changed: ChangedNames,
 }
 
-type List = BTreeMap<(BannedBy, Box<str>), Ban>;
-
-/// The ban list and the matcher built from it.
-#[derive(Clone, Debug, Default)]
-struct Compiled {
-    list: Arc<List>,
-    bans: Arc<Bans>,
-}
+/// New bans, and `None` for removed ones.
+type Changes = BTreeMap<BanId, Option<Ban>>;
 
 impl Ban {
     /// The reason of the bans that revoke a device.
@@ -127,11 +138,8 @@ impl Ban {
         self.until.is_some_and(|until| until <= now)
     }
 
-    /// Whether the value or pattern is valid for its kind.
-    fn is_valid(&self) -> bool {
-        Bans::new(Seed(0))
-            .add(self.by, &self.who, self.until)
-            .is_ok()
+    fn id(&self) -> BanId {
+        (self.by, (*self.who).into())
     }
 }
 
@@ -140,27 +148,19 @@ fn key(by: BannedBy, who: &str) -> Vec<u8> {
     format!("{} {who}", by.name()).into_bytes()
 }
 
-fn split_key(key: &[u8]) -> Option<(BannedBy, Box<str>)> {
+fn split_key(key: &[u8]) -> Option<BanId> {
     let (by, who) = core::str::from_utf8(key).ok()?.split_once(' ')?;
     Some((BannedBy::named(by)?, who.into()))
 }
 
-/// Indexes bans by kind and value. The last of any duplicates wins.
-fn list(bans: Vec<Ban>) -> List {
-    let bans = bans.into_iter();
-    bans.map(|ban| ((ban.by, ban.who.clone()), ban)).collect()
-}
-
-/// Encodes bans as storage keys and values.
-fn encode(bans: &List) -> Vec<(Vec<u8>, String)> {
-    let bans = bans.values();
-    bans.map(|ban| (key(ban.by, &ban.who), ban.to_json().to_string()))
-        .collect()
-}
-
-fn entries(encoded: &[(Vec<u8>, String)]) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-    let encoded = encoded.iter();
-    encoded.map(|(key, text)| (&key[..], Some(text.as_bytes())))
+/// Adds a ban to the index, or removes it.
+fn update(index: &mut BanIndex, (by, who): &BanId, ban: Option<&Ban>) -> Result<(), String> {
+    let Some(ban) = ban else {
+        index.remove(*by, who);
+        return Ok(());
+    };
+    let added = index.add(*by, who, ban.until);
+    added.map_err(|why| format!("{} {who}: {why}", by.name()))
 }
 
 impl BanStore {
@@ -172,36 +172,67 @@ impl BanStore {
         if format.is_some_and(|format| format != FORMAT) {
             return Err(invalid("has an unsupported format version"));
         }
-        let (mut list, mut is_damaged) = (List::new(), false);
+        let (mut list, mut index, mut result) = (BanList::default(), BanIndex::default(), Ok(()));
         map.walk(b"", &mut |_, text| {
-            let Some(ban) = Ban::read(text) else {
-                is_damaged = true;
-                return ControlFlow::Break(());
-            };
-            list.insert((ban.by, ban.who.clone()), ban);
-            ControlFlow::Continue(())
+            let ban = Ban::read(text).ok_or_else(|| "a stored ban is damaged".to_owned());
+            result = ban.and_then(|ban| {
+                let id = ban.id();
+                update(&mut index, &id, Some(&ban)).map(|()| list.set(id, Some(ban)))
+            });
+            match result {
+                Ok(()) => ControlFlow::Continue(()),
+                Err(_) => ControlFlow::Break(()),
+            }
         })?;
-        if is_damaged {
-            return Err(invalid("a stored ban is damaged"));
-        }
+        result.map_err(|why| invalid(&why))?;
         Ok(Self {
-            compiled: RwLock::new(Compiled::new(list).map_err(|why| invalid(&why))?),
-            write_lock: Mutex::default(),
+            list: RwLock::new(list),
+            index: RwLock::new(index),
             map: Some(map),
+            ..Self::default()
         })
     }
 
-    /// The bans that have not expired at `now`.
+    /// The ban of exactly this value, unless it has expired at `now`.
     #[must_use]
-    pub fn list(&self, now: UnixMillis) -> Vec<Ban> {
-        let list = self.all();
-        let bans = list.values().filter(|ban| !ban.is_expired(now));
-        bans.cloned().collect()
+    pub fn find(&self, by: BannedBy, who: &str, now: UnixMillis) -> Option<Ban> {
+        let ban = read_locked(&self.list).find(by, who);
+        ban.filter(|ban| !ban.is_expired(now))
+    }
+
+    /// Up to `limit` bans after the first `skip`, by kind and value, and the number of all. Expired bans do not count.
+    #[must_use]
+    pub fn page(&self, skip: usize, limit: usize, now: UnixMillis) -> (Vec<Ban>, usize) {
+        let list = read_locked(&self.list);
+        let page = list.active(&BannedBy::ALL, now).skip(skip).take(limit);
+        let page = page.filter_map(|(by, who)| list.find(by, who));
+        (page.collect(), list.active_count(now))
+    }
+
+    /// Like [`Self::page`], for the bans that `selects` accepts. It examines all of them.
+    #[must_use]
+    pub fn search(
+        &self,
+        selects: impl Fn(BannedBy, &str) -> bool,
+        skip: usize,
+        limit: usize,
+        now: UnixMillis,
+    ) -> (Vec<Ban>, usize) {
+        let (list, mut page, mut count) = (read_locked(&self.list), Vec::new(), 0);
+        for (by, who) in list
+            .active(&BannedBy::ALL, now)
+            .filter(|it| selects(it.0, it.1))
+        {
+            if count >= skip && page.len() < limit {
+                page.extend(list.find(by, who));
+            }
+            count += 1;
+        }
+        (page, count)
     }
 
     /// Describes the ban that matches a client's exact client ID, user name or address.
     pub(crate) fn describe_match(&self, principal: &OwnedPrincipal) -> Option<String> {
-        let list = self.all();
         let address = principal.peer.ip().to_canonical().to_string();
         let names = [
             (BannedBy::ClientId, principal.client.as_str()),
@@ -213,7 +244,7 @@ impl BanStore {
             (BannedBy::Address, &address),
         ];
         let mut names = names.into_iter();
-        let ban = names.find_map(|(by, who)| list.get(&(by, who.into())))?;
+        let ban = names.find_map(|(by, who)| self.find(by, who, wall_time()))?;
         Some(
             format!("{} {} {}", ban.by.name(), ban.who, ban.reason)
                 .trim_end()
@@ -228,34 +259,17 @@ impl BanStore {
     /// [`BanError`].
     pub(crate) fn add(&self, bans: Vec<Ban>, now: UnixMillis) -> Result<(), BanError> {
         let _guard = locked(&self.write_lock);
-        let mut new = List::clone(&self.all());
-        let expired = new.extract_if(.., |_, ban| ban.is_expired(now));
-        let expired: Vec<_> = expired.map(|((by, who), _)| key(by, &who)).collect();
-        let has_pattern = bans.iter().any(|ban| ban.by.is_pattern());
-        let mut added = list(bans);
-        added.retain(|id, _| !new.get(id).is_some_and(Ban::is_revocation));
-        let encoded = encode(&added);
-        new.extend(added);
-        if new.len() > BANS_MAX {
-            return Err(BanError::Full);
-        }
-        let patterns = new.keys().filter(|(by, _)| by.is_pattern());
-        if has_pattern && patterns.count() > PATTERNS_MAX {
-            return Err(BanError::TooManyPatterns);
-        }
-        // Existing patterns must not keep an operator from banning a name.
-        let compiled = if has_pattern {
-            MemoryAllowance::for_patterns(|| Compiled::new(new))
-        } else {
-            Compiled::new(new)
-        };
-        let compiled = compiled.map_err(BanError::Invalid)?;
-        if let Some(map) = &self.map {
-            map.remove_expired(&expired)?;
-            map.change(entries(&encoded), &mut header)?;
-        }
-        self.install(compiled);
-        Ok(())
+        let fits = MemoryAllowance::admit(bans.len() * BAN_BYTES);
+        fits.map_err(|error| BanError::Invalid(error.to_string()))?;
+        let mut changes: Changes = bans.into_iter().map(|it| (it.id(), Some(it))).collect();
+        changes.retain(|(by, who), _| {
+            !self
+                .find(*by, who, now)
+                .is_some_and(|it| it.is_revocation())
+        });
+        self.check_limits(&changes, now)?;
+        self.purge(changes.len(), now)?;
+        MemoryAllowance::for_patterns(|| self.write(changes))
     }
 
     /// Removes bans atomically, and returns whether any existed. Blocks on disk I/O.
@@ -265,69 +279,67 @@ impl BanStore {
     /// [`BanError::Io`].
     pub(crate) fn remove(&self, bans: &[(BannedBy, Box<str>)]) -> Result<bool, BanError> {
         let _guard = locked(&self.write_lock);
-        let mut new = List::clone(&self.all());
-        let removed = bans.iter().filter_map(|id| new.remove(id));
-        let keys: Vec<_> = removed.map(|ban| key(ban.by, &ban.who)).collect();
-        if keys.is_empty() {
+        let known = bans
+            .iter()
+            .filter_map(|(by, who)| read_locked(&self.list).find(*by, who));
+        let changes: Changes = known.map(|ban| (ban.id(), None)).collect();
+        if changes.is_empty() {
             return Ok(false);
         }
-        let compiled = Compiled::new(new).map_err(BanError::Invalid)?;
-        if let Some(map) = &self.map {
-            map.change(keys.iter().map(|key| (&key[..], None)), &mut header)?;
-        }
-        self.install(compiled);
-        Ok(true)
+        self.write(changes).map(|()| true)
     }
 
-    /// Removes all bans. Blocks on disk I/O.
+    /// Removes all bans, in batches. Blocks on disk I/O.
     pub(crate) fn clear(&self) -> Result<(), BanError> {
         let _guard = locked(&self.write_lock);
-        let keys: Vec<_> = self.all().keys().map(|(by, who)| key(*by, who)).collect();
-        if let Some(map) = &self.map {
-            map.change(keys.iter().map(|key| (&key[..], None)), &mut header)?;
+        loop {
+            let list = read_locked(&self.list);
+            let removals = |by| {
+                list.of_kind(by)
+                    .map(move |(who, _)| ((by, Arc::clone(who)), None))
+            };
+            let removals = BannedBy::ALL.into_iter().flat_map(removals);
+            let changes: Changes = removals.take(CLEAR_BATCH).collect();
+            drop(list);
+            if changes.is_empty() {
+                return Ok(());
+            }
+            self.write(changes)?;
         }
-        self.install(Compiled::new(List::new()).map_err(BanError::Invalid)?);
-        Ok(())
     }
 
     /// Merges another node's changes, and returns whether any was applied.
     pub(super) fn merge(&self, mut remote: RemoteChanges) -> io::Result<bool> {
         let map = self.map()?;
         let _guard = locked(&self.write_lock);
+        self.purge(remote.changes.len(), wall_time())?;
         remote.changes = map.newer(remote.changes)?;
-        let mut list = List::clone(&self.all());
+        let (mut index, mut changes) = (self.index(), Changes::new());
         remote.changes.retain(|change| {
             let entry = change.text.as_deref().map_or_else(
                 || split_key(&change.key).map(|id| (id, None)),
-                |text| Ban::read(text).map(|ban| ((ban.by, ban.who.clone()), Some(ban))),
+                |text| Ban::read(text).map(|ban| (ban.id(), Some(ban))),
             );
-            let entry = entry.filter(|((by, who), ban)| {
-                key(*by, who) == change.key && ban.as_ref().is_none_or(Ban::is_valid)
+            let entry = entry.filter(|(id, ban)| {
+                key(id.0, &id.1) == change.key && update(&mut index, id, ban.as_ref()).is_ok()
             });
             let Some((id, ban)) = entry else {
                 let name = String::from_utf8_lossy(&change.key);
                 warn!(code = "ban_not_taken", %name, "Skipped a ban from another node that this version does not understand");
                 return false;
             };
-            match ban {
-                Some(ban) => list.insert(id, ban),
-                None => list.remove(&id),
-            };
+            changes.insert(id, ban);
             true
         });
-        let compiled = Compiled::new(list).map_err(io::Error::other)?;
         map.merge(&remote, &mut header)?;
-        self.install(compiled);
+        self.install(index, changes);
         Ok(!remote.changes.is_empty())
     }
 
     /// Imports the bans of a legacy file.
     pub(super) fn import(&self, bans: Vec<Ban>) -> io::Result<()> {
-        let bans = list(bans);
-        let encoded = encode(&bans);
-        self.map()?.change(entries(&encoded), &mut header)?;
-        self.install(Compiled::new(bans).map_err(io::Error::other)?);
-        Ok(())
+        let changes = bans.into_iter().map(|it| (it.id(), Some(it)));
+        self.write(changes.collect()).map_err(io::Error::other)
     }
 
     /// The replicated map.
@@ -339,39 +351,80 @@ impl BanStore {
     /// A policy that checks the current bans, then `rest`.
     #[must_use]
     pub fn wrap(&self, rest: Arc<dyn Access>) -> Arc<dyn Access> {
-        let bans = self.compiled().bans;
+        let bans = self.index();
         if bans.is_empty() {
             return rest;
         }
         Arc::new(BanFilter { bans, rest })
     }
 
-    fn install(&self, compiled: Compiled) {
-        *write_locked(&self.compiled) = compiled;
-    }
-
-    /// The current list, including expired bans.
-    fn all(&self) -> Arc<List> {
-        self.compiled().list
-    }
-
-    fn compiled(&self) -> Compiled {
-        read_locked(&self.compiled).clone()
-    }
-}
-
-impl Compiled {
-    /// Builds the matcher, which is slow for many bans. Only operators insert keys, so its hash tables need no secret seed.
-    fn new(list: List) -> Result<Self, String> {
-        let mut bans = Bans::new(Seed(0));
-        for ban in list.values() {
-            let added = bans.add(ban.by, &ban.who, ban.until);
-            added.map_err(|why| format!("{} {}: {why}", ban.by.name(), ban.who))?;
+    fn check_limits(&self, changes: &Changes, now: UnixMillis) -> Result<(), BanError> {
+        let new = changes
+            .keys()
+            .filter(|(by, who)| self.find(*by, who, now).is_none());
+        let new: Vec<_> = new.map(|(by, _)| *by).collect();
+        let list = read_locked(&self.list);
+        if self.legacy_limits.are_in_force() && list.active_count(now) + new.len() > BANS_MAX {
+            return Err(BanError::Full);
         }
-        Ok(Self {
-            list: Arc::new(list),
-            bans: Arc::new(bans),
-        })
+        let kinds = [BannedBy::ClientIdPattern, BannedBy::UsernamePattern];
+        let patterns = new.iter().filter(|by| by.is_pattern()).count();
+        if patterns > 0 && list.active(&kinds, now).count() + patterns > PATTERNS_MAX {
+            return Err(BanError::TooManyPatterns);
+        }
+        Ok(())
+    }
+
+    /// Removes some expired bans before `added` new ones are written.
+    fn purge(&self, added: usize, now: UnixMillis) -> io::Result<()> {
+        let (mut index, mut changes, mut keys) = (self.index(), Changes::new(), Vec::new());
+        for id in read_locked(&self.list)
+            .expired(now)
+            .take(added + PURGE_BATCH)
+        {
+            index.remove(id.0, &id.1);
+            keys.push(key(id.0, &id.1));
+            changes.insert(id.clone(), None);
+        }
+        if let Some(map) = &self.map {
+            map.remove_expired(&keys)?;
+        }
+        self.install(index, changes);
+        Ok(())
+    }
+
+    /// Validates, stores and installs local changes.
+    fn write(&self, changes: Changes) -> Result<(), BanError> {
+        let (mut index, mut records) = (self.index(), Vec::new());
+        for (id, ban) in &changes {
+            update(&mut index, id, ban.as_ref()).map_err(BanError::Invalid)?;
+            let text = ban.as_ref().map(|it| it.to_json().to_string().into_bytes());
+            records.push((key(id.0, &id.1), text));
+        }
+        if let Some(map) = &self.map {
+            let entries = records
+                .iter()
+                .map(|(key, text)| (&key[..], text.as_deref()));
+            map.change(entries, &mut header)?;
+        }
+        self.install(index, changes);
+        Ok(())
+    }
+
+    fn install(&self, index: BanIndex, changes: Changes) {
+        // Freed after the lock is released.
+        let _former = core::mem::replace(&mut *write_locked(&self.index), index);
+        let names = changes.values().flatten();
+        let names = names.filter(|it| matches!(it.by, BannedBy::ClientId | BannedBy::Username));
+        self.changed.add(names.map(|it| &*it.who));
+        let mut list = write_locked(&self.list);
+        for (id, ban) in changes {
+            list.set(id, ban);
+        }
+    }
+
+    fn index(&self) -> BanIndex {
+        read_locked(&self.index).clone()
     }
 }
 

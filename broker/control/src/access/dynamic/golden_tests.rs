@@ -80,7 +80,7 @@ fn replicated_records_match_their_samples() {
     source.bans.add(vec![revocation], NOW).unwrap();
     source
         .rules
-        .change(RulesChange::Set(rules(), OnExisting::Refuse))
+        .change(RulesChange::Set(rules(), OnExisting::Refuse), &|| {})
         .unwrap();
     for (kind, map) in source.maps().unwrap().into_iter().enumerate() {
         let (position, changes) = map.changes_since(0, &[]).unwrap();
@@ -112,8 +112,11 @@ fn replicated_records_match_their_samples() {
     assert!(device.password.is_for_device());
     let imported = reader.users.find("meter-8").unwrap().unwrap().password;
     assert!(imported.is_for_device() && imported.verify(b"factory"));
-    assert_eq!(reader.bans.list(NOW), source.bans.list(NOW));
+    assert_eq!(
+        reader.bans.page(0, 100, NOW).0,
+        source.bans.page(0, 100, NOW).0
+    );
     for (scope, name, list) in rules() {
-        assert_eq!(reader.rules.dynamic_acl().rules(scope, &name), list);
+        assert_eq!(reader.rules.find(scope, &name).unwrap()[..], list);
     }
 }

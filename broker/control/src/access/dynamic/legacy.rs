@@ -139,7 +139,7 @@ mod tests {
         fs::write(data.path().join("bans"), format!("{line}\n")).expect("written");
         for _ in 0..2 {
             let bans = bans(data.path()).expect("the import succeeds");
-            let list = bans.list(store_model::UnixMillis(6));
+            let list = bans.page(0, 100, store_model::UnixMillis(6)).0;
             assert_eq!(list.len(), 1);
             assert_eq!(&*list[0].who, "mallory");
         }

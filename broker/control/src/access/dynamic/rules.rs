@@ -1,26 +1,30 @@
-//! The built-in ACL rules, held in memory for authorization and persisted in a replicated map.
-//!
-//! A key is a letter for the scope, followed by the client ID or user name. Its value is the rules as lines of an ACL file,
-//! with the subject `all`. The empty key holds the format version.
+//! The built-in ACL rules, looked up on disk so that memory does not limit their number.
 
 mod difference;
+mod interner;
+mod record;
+mod write;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::{Mutex, RwLock};
+use std::sync::{Arc, Condvar, Mutex, RwLock};
 
-use broker_access::{DynamicAcl, DynamicAclError, DynamicRule, RuleList, RuleScope, parse_rules};
-use tracing::warn;
+use broker_access::{ClientRules, DynamicAcl, ParsedRules, RuleList, RuleScope};
+use shard_engine::{LoadedRules, RuleChanges as _, StoredRules};
 
-use super::lww_map::{LwwMap, RemoteChanges};
-use crate::sync::{locked, read_locked, write_locked};
+use self::interner::Interner;
+use self::record::{LIST_RULES_MAX, damaged, key, split_key};
+use super::changed_names::ChangedNames;
+use super::legacy_limits::{LegacyLimits, RULES_MAX};
+use super::lww_map::LwwMap;
+use crate::sync::read_locked;
 
 pub use difference::RulesDifference;
+pub use record::RuleTexts;
 
-/// Size of the table's cache, which comes on top of the in-memory rules.
-const CACHE_BYTES: usize = 1 << 20;
+/// Size of the table's cache for rules, indexes and filters.
+const CACHE_BYTES: usize = 16 << 20;
 
 /// The version of the storage format.
 const FORMAT: &[u8] = b"2";
@@ -42,36 +46,58 @@ pub enum OnExisting {
 /// A change to the built-in ACL rules.
 #[derive(Clone, Debug)]
 pub enum RulesChange {
-    /// Remove all rules.
+    /// Remove all rules, in batches.
     Clear,
     /// Remove the rules of one subject.
     Remove(RuleScope, Box<str>),
-    /// Set the rules of these subjects. Replacing with an empty list removes them.
+    /// Set the rules of these subjects atomically. Replacing with an empty list removes them.
     Set(Vec<RuleList>, OnExisting),
+    /// Like [`Self::Set`], for any number of subjects. All are validated first, and then written in batches.
+    Import(RuleTexts, OnExisting),
 }
 
-/// Why a change to the rules failed. The rules are unchanged.
+/// Why a change to the rules failed. Except for [`Self::Incomplete`], the rules are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RulesError {
-    /// See [`DynamicAclError`].
-    #[error("{0}")]
-    Full(#[from] DynamicAclError),
+    /// An older node could not hold the rules.
+    #[error(
+        "the rules would exceed the limit of {RULES_MAX}, in number or in size, which applies below feature level 3; upgrade all nodes first"
+    )]
+    Full,
+    /// The named list would be too long.
+    #[error("{0} would have more than {LIST_RULES_MAX} rules")]
+    ListFull(String),
     /// The rules can't be stored.
     #[error("the rules can't be written to the disk: {0}")]
     Io(#[from] io::Error),
     /// See [`OnExisting::Refuse`].
     #[error("`{0}` already has rules")]
     Exists(Box<str>),
+    /// The shards have not caught up with earlier changes.
+    #[error("a shard is still applying earlier changes of the rules; try again")]
+    Busy,
+    /// A batch has failed after others were written.
+    #[error("only the rules of the first {0} clients and users, in name order, were changed: {1}")]
+    Incomplete(usize, Box<Self>),
 }
 
-/// The ACL rules that operators manage at run time. The default is empty and refuses changes.
+/// The ACL rules that operators manage at run time. Methods that can fail block on disk I/O. The default is empty and
+/// refuses changes.
 #[derive(Debug, Default)]
 pub struct RuleStore {
     map: Option<LwwMap>,
-    /// Replaced as a whole, so that readers never wait for the disk.
+    interner: Interner,
+    /// The latest durable version.
     acl: RwLock<DynamicAcl>,
-    /// Serializes changes.
-    write_lock: Mutex<()>,
+    /// Like `acl`, but replaced before the write, so that it knows every change that a read can see.
+    staged: RwLock<DynamicAcl>,
+    /// Serializes changes. It holds the total weight of the rules, once `legacy_limits` has needed that.
+    writer: Mutex<Option<usize>>,
+    /// The version that all sessions of all shards have.
+    applied: Mutex<u32>,
+    applied_changed: Condvar,
+    pub(super) legacy_limits: LegacyLimits,
+    pub(super) changed: ChangedNames,
 }
 
 impl RuleStore {
@@ -79,159 +105,104 @@ impl RuleStore {
     pub(super) fn open(folder: &Path) -> io::Result<Self> {
         let map = LwwMap::open(folder, CACHE_BYTES)?;
         let invalid = |why: &str| io::Error::other(format!("{}: {why}", folder.display()));
-        let (mut lists, mut damaged) = (Vec::new(), None);
-        let mut visit = |key: &[u8], text: &[u8]| {
-            if let Some(list) = decode(key, text) {
-                lists.push(list);
-                ControlFlow::Continue(())
-            } else {
-                damaged = Some(name_of(key));
-                ControlFlow::Break(())
-            }
-        };
         let format = map.find(b"")?;
         if format.is_some_and(|format| ![FORMAT, LEGACY_FORMAT].contains(&&format[..])) {
             return Err(invalid("has an unsupported format version"));
         }
-        map.walk(b"", &mut visit)?;
-        if let Some(name) = damaged {
-            let problem = format!("the stored rules of `{name}` are damaged");
-            return Err(invalid(&problem));
-        }
-        let acl = DynamicAcl::default().changed(lists);
-        let acl = acl.map_err(|error| invalid(&error.to_string()))?;
-        Ok(Self {
+        let store = Self {
             map: Some(map),
+            ..Self::default()
+        };
+        let mut counts = [0; 3];
+        let counted = store.walk(b"", |key, text| {
+            counts[split_key(key)?.0 as usize] += usize::from(!text.is_empty());
+            Ok(true)
+        });
+        let for_all = counted.and_then(|()| store.find(RuleScope::All, ""));
+        let for_all = for_all.map_err(|error| invalid(&error.to_string()))?;
+        let acl = DynamicAcl::new(for_all, counts[0], counts[1]);
+        Ok(Self {
+            staged: RwLock::new(acl.clone()),
             acl: RwLock::new(acl),
-            write_lock: Mutex::default(),
+            ..store
         })
     }
 
-    /// A snapshot of the current rules.
+    /// A snapshot of the rules for all clients and of the recent changes.
     #[must_use]
     pub fn dynamic_acl(&self) -> DynamicAcl {
         read_locked(&self.acl).clone()
     }
 
-    /// Lists up to `limit` clients or users with their rules, in name order after `after`. May block on disk I/O.
+    /// The rules of one subject, which may be none.
     ///
     /// # Errors
     ///
-    /// Fails if the stored rules are unreadable.
-    pub fn list(
+    /// Fails if they are unreadable.
+    pub fn find(&self, scope: RuleScope, name: &str) -> io::Result<Arc<ParsedRules>> {
+        let key = key(scope, name);
+        self.parse(&key, &self.text(&key)?)
+    }
+
+    /// Reads a client's copy of its rules. It is of a version that every shard has, so it is never ahead of a shard's policy.
+    ///
+    /// # Errors
+    ///
+    /// Fails if they are unreadable.
+    pub fn load(&self, client: &str, username: Option<&str>) -> io::Result<LoadedRules> {
+        let read = |scope, name| -> io::Result<_> {
+            let key = key(scope, name);
+            let found = self.interner.parse(&self.text(&key)?);
+            let rules = read_locked(&self.staged).oldest_rules(scope, name, found);
+            Ok(Some(rules.ok_or_else(|| damaged(&key))?).filter(|it| !it.is_empty()))
+        };
+        loop {
+            let version = read_locked(&self.staged).oldest_version();
+            let client = read(RuleScope::Client, client)?;
+            let user = username.map_or(Ok(None), |name| read(RuleScope::User, name))?;
+            if version == read_locked(&self.staged).oldest_version() {
+                let has_rules = client.is_some() || user.is_some();
+                let rules =
+                    has_rules.then(|| Arc::new(ClientRules { client, user }) as StoredRules);
+                return Ok(LoadedRules { version, rules });
+            }
+        }
+    }
+
+    /// Lists up to `limit` clients or users that have rules, in name order after `after`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the table is unreadable.
+    pub fn names(
         &self,
         scope: RuleScope,
         after: Option<&str>,
         limit: usize,
-    ) -> io::Result<Vec<(Box<str>, Vec<DynamicRule>)>> {
-        let Some(map) = self.map.as_ref().filter(|_| limit > 0) else {
-            return Ok(Vec::new());
-        };
-        let (mut lists, mut is_damaged) = (Vec::new(), false);
-        let mut visit = |key: &[u8], text: &[u8]| {
-            match decode(key, text) {
-                Some((of, name, rules)) if of == scope => lists.push((name, rules)),
-                Some(_) => return ControlFlow::Break(()),
-                None => is_damaged = true,
-            }
-            if lists.len() == limit || is_damaged {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
-            }
-        };
-        let from = key(scope, after.unwrap_or_default());
-        map.walk(&from, &mut visit)?;
-        if is_damaged {
-            return Err(io::Error::other("the stored rules are damaged"));
-        }
-        Ok(lists)
+    ) -> io::Result<Vec<Box<str>>> {
+        let mut names = Vec::new();
+        self.walk(&key(scope, after.unwrap_or_default()), |key, _| {
+            let (found, name) = split_key(key)?;
+            let is_listed = found == scope && names.len() < limit;
+            names.extend(is_listed.then(|| name.into()));
+            Ok(is_listed)
+        })?;
+        Ok(names)
     }
 
-    /// Applies a change; `None` if there was nothing to change. Blocks on disk I/O.
+    /// Visits all lists of a consistent snapshot, by scope and name.
     ///
     /// # Errors
     ///
-    /// [`RulesError`].
-    pub(crate) fn change(
+    /// Stops if a list is unreadable, or if `visit` fails.
+    pub fn for_each(
         &self,
-        change: RulesChange,
-    ) -> Result<Option<RulesDifference>, RulesError> {
-        let _guard = locked(&self.write_lock);
-        let before = self.dynamic_acl();
-        let Some(lists) = lists_after(&before, change)? else {
-            return Ok(None);
-        };
-        let after = before.changed(lists.iter().cloned())?;
-        let entries = encode(&lists)?;
-        let entries = entries.iter().map(|(key, text)| {
-            let text = (!text.is_empty()).then_some(text.as_bytes());
-            (&key[..], text)
-        });
-        self.map()?.change(entries, &mut header)?;
-        *write_locked(&self.acl) = after;
-        Ok(Some(RulesDifference::of(&before, &lists)))
-    }
-
-    /// Computes the effect of a change without applying it.
-    ///
-    /// # Errors
-    ///
-    /// The [`RulesError`] that applying it would cause.
-    pub fn dry_run(&self, change: RulesChange) -> Result<RulesDifference, RulesError> {
-        let before = self.dynamic_acl();
-        let lists = lists_after(&before, change)?.unwrap_or_default();
-        before.changed(lists.iter().cloned())?;
-        encode(&lists)?;
-        Ok(RulesDifference::of(&before, &lists))
-    }
-
-    /// The rules that a change would lead to.
-    ///
-    /// # Errors
-    ///
-    /// The [`RulesError`] that applying it would cause.
-    pub fn preview(&self, change: RulesChange) -> Result<DynamicAcl, RulesError> {
-        let before = self.dynamic_acl();
-        let lists = lists_after(&before, change)?.unwrap_or_default();
-        Ok(before.changed(lists)?)
-    }
-
-    /// Merges another node's changes, skipping those that exceed a limit. Returns whether any was applied.
-    pub(super) fn merge(&self, mut remote: RemoteChanges) -> io::Result<bool> {
-        let map = self.map()?;
-        let _guard = locked(&self.write_lock);
-        remote.changes = map.newer(remote.changes)?;
-        let mut lists = Vec::new();
-        remote.changes.retain(|change| {
-            let list = decode(&change.key, change.text.as_deref().unwrap_or_default());
-            if list.is_none() {
-                log_skipped(&change.key, "this version does not understand them");
-            }
-            let is_understood = list.is_some();
-            lists.extend(list);
-            is_understood
-        });
-        let before = self.dynamic_acl();
-        let acl = before.changed(lists.iter().cloned()).unwrap_or_else(|_| {
-            let (mut acl, mut lists) = (before, lists.into_iter());
-            remote
-                .changes
-                .retain(|change| match acl.changed(lists.next()) {
-                    Ok(after) => {
-                        acl = after;
-                        true
-                    }
-                    Err(error) => {
-                        log_skipped(&change.key, &error.to_string());
-                        false
-                    }
-                });
-            acl
-        });
-        map.merge(&remote, &mut header)?;
-        *write_locked(&self.acl) = acl;
-        Ok(!remote.changes.is_empty())
+        mut visit: impl FnMut(RuleScope, &str, &ParsedRules) -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.walk(b"", |key, text| {
+            let (scope, name) = split_key(key)?;
+            visit(scope, name, &*self.parse(key, text)?).map(|()| true)
+        })
     }
 
     /// The replicated map.
@@ -239,123 +210,34 @@ impl RuleStore {
         let map = self.map.as_ref();
         map.ok_or_else(|| io::Error::other("there is no directory for rules"))
     }
-}
 
-fn log_skipped(key: &[u8], reason: &str) {
-    let name = name_of(key);
-    warn!(
-        code = "rules_not_taken",
-        name, reason, "Skipped ACL rules from another node"
-    );
-}
-
-/// The new rule lists of the subjects that `change` affects; `None` if there is nothing to change.
-fn lists_after(
-    before: &DynamicAcl,
-    change: RulesChange,
-) -> Result<Option<Vec<RuleList>>, RulesError> {
-    Ok(match change {
-        RulesChange::Clear => {
-            let names = before.names();
-            let emptied = names.map(|(scope, name)| (scope, name.into(), Vec::new()));
-            Some(emptied.collect())
+    /// Visits the records after the key `after` while `visit` returns true.
+    fn walk(
+        &self,
+        after: &[u8],
+        mut visit: impl FnMut(&[u8], &[u8]) -> io::Result<bool>,
+    ) -> io::Result<()> {
+        let mut result = Ok(true);
+        if let Some(map) = &self.map {
+            map.walk(after, &mut |key, text| {
+                result = visit(key, text);
+                match result {
+                    Ok(true) => ControlFlow::Continue(()),
+                    Ok(false) | Err(_) => ControlFlow::Break(()),
+                }
+            })?;
         }
-        RulesChange::Remove(scope, name) => {
-            let exists = !before.rules(scope, &name).is_empty();
-            exists.then(|| vec![(scope, name, Vec::new())])
-        }
-        RulesChange::Set(lists, on_existing) => Some(merged(before, lists, on_existing)?),
-    })
-}
-
-/// Combines `lists` with the existing rules. Several lists for one subject are concatenated.
-fn merged(
-    before: &DynamicAcl,
-    lists: Vec<RuleList>,
-    on_existing: OnExisting,
-) -> Result<Vec<RuleList>, RulesError> {
-    let mut merged = BTreeMap::<(RuleScope, Box<str>), Vec<DynamicRule>>::new();
-    for (scope, name, rules) in lists {
-        let existing = before.rules(scope, &name);
-        if on_existing == OnExisting::Refuse && !existing.is_empty() {
-            return Err(RulesError::Exists(name));
-        }
-        let kept = if on_existing == OnExisting::Extend {
-            existing
-        } else {
-            &[]
-        };
-        let list = merged.entry((scope, name));
-        let list = list.or_insert_with(|| kept.to_vec());
-        list.extend(rules);
+        result.map(drop)
     }
-    let merged = merged.into_iter();
-    Ok(merged
-        .map(|((scope, name), rules)| (scope, name, rules))
-        .collect())
-}
 
-/// Encodes rule lists as storage keys and values. An empty value means no rules.
-fn encode(lists: &[RuleList]) -> io::Result<Vec<(Vec<u8>, String)>> {
-    let entries = lists.iter().map(|(scope, name, rules)| {
-        let lines = rules
-            .iter()
-            .map(|rule| rule.line(RuleScope::All, "") + "\n");
-        (key(*scope, name), lines.collect::<String>())
-    });
-    let entries: Vec<_> = entries.collect();
-    // A stored rule that does not parse would prevent the next start.
-    let is_unparsable = |(key, text): &&(Vec<u8>, String)| {
-        !text.is_empty() && decode(key, text.as_bytes()).is_none()
-    };
-    match entries.iter().find(is_unparsable) {
-        None => Ok(entries),
-        Some((key, _)) => {
-            let problem = format!("a rule of `{}` can't be serialized", name_of(key));
-            Err(io::Error::other(problem))
-        }
+    fn text(&self, key: &[u8]) -> io::Result<Vec<u8>> {
+        let text = self.map.as_ref().map_or(Ok(None), |map| map.find(key))?;
+        Ok(text.unwrap_or_default())
     }
-}
 
-/// The key prefix of each scope, in evaluation order.
-const SCOPE_PREFIXES: [(u8, RuleScope); 3] = [
-    (b'c', RuleScope::Client),
-    (b'u', RuleScope::User),
-    (b'x', RuleScope::All),
-];
-
-fn key(scope: RuleScope, name: &str) -> Vec<u8> {
-    let prefix = SCOPE_PREFIXES
-        .iter()
-        .find(|(_, candidate)| *candidate == scope);
-    let prefix = prefix.map(|(prefix, _)| *prefix);
-    prefix.into_iter().chain(name.bytes()).collect()
-}
-
-/// The client ID or user name in a key, for messages.
-fn name_of(key: &[u8]) -> String {
-    String::from_utf8_lossy(key.get(1..).unwrap_or_default()).into_owned()
-}
-
-/// Decodes a stored rule list.
-fn decode(key: &[u8], text: &[u8]) -> Option<RuleList> {
-    let (prefix, name) = key.split_first()?;
-    let (_, scope) = SCOPE_PREFIXES
-        .iter()
-        .find(|(candidate, _)| candidate == prefix)?;
-    let lines = parse_rules(core::str::from_utf8(text).ok()?).ok()?;
-    let rules = lines.iter().map(|line| {
-        let (_, _, mut rules) = DynamicRule::of(line).ok()?.pop()?;
-        rules.pop().filter(|_| rules.is_empty())
-    });
-    let rules = rules.collect::<Option<Vec<_>>>()?;
-    let name = core::str::from_utf8(name).ok()?;
-    Some((*scope, name.into(), rules))
-}
-
-/// The map's header, which holds only the format version.
-fn header(_delta: isize) -> Vec<u8> {
-    FORMAT.to_vec()
+    fn parse(&self, key: &[u8], text: &[u8]) -> io::Result<Arc<ParsedRules>> {
+        self.interner.parse(text).ok_or_else(|| damaged(key))
+    }
 }
 
 #[cfg(test)]

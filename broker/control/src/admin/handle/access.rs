@@ -46,7 +46,8 @@ impl BrokerHandle {
     ///
     /// [`BanError::Io`].
     pub async fn unban_all(&self) -> Result<(), BanError> {
-        let cleared = self.change(|dynamic| dynamic.bans.clear().map(Some));
-        cleared.await.map(drop)
+        // The shards are updated even if only some batches were written.
+        let cleared = self.change(|dynamic| Ok::<_, BanError>(Some(dynamic.bans.clear())));
+        cleared.await?.unwrap_or(Ok(()))
     }
 }

@@ -42,6 +42,8 @@ struct Round {
     since: u64,
     /// The policy version when the scan was last at index 0.
     version_at_start: u64,
+    /// The version of the stored rules at that time.
+    rules_at_start: u32,
 }
 
 /// A subscription or will that needs authorization.
@@ -97,6 +99,7 @@ impl RecheckHandler<'_> {
                 has_wrapped: false,
                 since,
                 version_at_start: self.clients.authorizer.policy().acl_version(),
+                rules_at_start: self.clients.authorizer.rules_version(),
             });
             self.clients.schedule(now, TimerId::Recheck);
             return;
@@ -109,11 +112,12 @@ impl RecheckHandler<'_> {
             has_wrapped: false,
             since: round.since.min(since),
             version_at_start: round.version_at_start.min(since),
+            rules_at_start: round.rules_at_start,
         };
     }
 
     /// Advances the pass. Returns a session, and the policy version that it was last checked against.
-    fn next_session(&mut self) -> Option<(SessionKey, u64)> {
+    fn next_session(&mut self, out: &mut Outputs) -> Option<(SessionKey, u64)> {
         loop {
             let round = self.recheck.round.as_mut()?;
             let key = self.clients.sessions.key_from(round.next);
@@ -126,9 +130,15 @@ impl RecheckHandler<'_> {
                 has_wrapped: true,
                 since: round.version_at_start,
                 version_at_start: self.clients.authorizer.policy().acl_version(),
+                rules_at_start: self.clients.authorizer.rules_version(),
                 ..*round
             };
-            self.recheck.round = (!round.has_wrapped && round.start > 0).then_some(wrapped);
+            let continues = !round.has_wrapped && round.start > 0;
+            let applied = if continues { *round } else { wrapped }.rules_at_start;
+            if applied > 0 {
+                out.control(ControlOutput::RulesApplied(applied));
+            }
+            self.recheck.round = continues.then_some(wrapped);
         }
     }
 
@@ -141,6 +151,7 @@ impl RecheckHandler<'_> {
         now: Instant,
         out: &mut Outputs,
     ) -> Option<(Vec<(Entitlement, AclRequest)>, RecheckAction)> {
+        self.clients.update_stored_rules(key);
         let session = self.clients.sessions.get(key)?;
         let Some(connection_key) = session.connection else {
             self.recheck_offline_will(key, out);

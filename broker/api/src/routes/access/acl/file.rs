@@ -1,10 +1,7 @@
 //! ACL rule files: JSON, or CSV with one rule per row.
 
-use std::vec;
-
 use broker_access::{
-    Cells, Column, DynamicAcl, DynamicAclError, DynamicRule, ImportWarnings, RuleScope, Table,
-    TableRow, table_record,
+    Cells, Column, DynamicRule, ImportWarnings, RuleScope, Table, TableRow, table_record,
 };
 use broker_control::MemoryAllowance;
 use serde::{Deserialize, Deserializer};
@@ -13,7 +10,6 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::record::{OwnRules, RuleRecord};
-use crate::request::import_file::import_text;
 
 /// The number of errors after which parsing stops.
 const ERRORS_MAX: usize = 10;
@@ -73,14 +69,17 @@ pub(crate) enum FileFormat {
     Json,
 }
 
+/// Takes the rule lists of a file, in file order. An owner may occur more than once. An error ends the parsing.
+type Sink<'a> = &'a mut dyn FnMut(OwnRules) -> Result<(), String>;
+
 /// The results of parsing a file so far.
-#[derive(Debug, Default)]
-struct Parser {
-    lists: Vec<OwnRules>,
+struct Parser<'a> {
+    sink: Sink<'a>,
+    spaces: ImportWarnings,
     /// The approximate memory use of the rules; see [`DynamicRule::weight`].
     weight: usize,
     allowance: MemoryAllowance,
-    is_out_of_memory: bool,
+    has_stopped: bool,
     /// Messages with their line numbers.
     errors: Vec<String>,
     warnings: Vec<String>,
@@ -112,43 +111,33 @@ pub fn is_rules_table(text: &str) -> bool {
     Table::has_header(text, &COLUMNS)
 }
 
-/// Parses a file into rule lists, in file order, and warnings. An owner may occur more than once.
+/// Passes the rule lists of a file to `sink`, and returns warnings.
 ///
 /// # Errors
 ///
 /// The first errors, each with its line number.
-pub(super) fn read(
-    format: FileFormat,
-    bytes: &[u8],
-) -> Result<(Vec<OwnRules>, Vec<String>), String> {
-    let (text, mut warnings) = import_text(bytes)?;
-    let mut parser = Parser::default();
+pub(super) fn read(format: FileFormat, text: &str, sink: Sink<'_>) -> Result<Vec<String>, String> {
+    let mut parser = Parser {
+        sink,
+        spaces: ImportWarnings::default(),
+        weight: 0,
+        allowance: MemoryAllowance::default(),
+        has_stopped: false,
+        errors: Vec::new(),
+        warnings: Vec::new(),
+    };
     match format {
-        FileFormat::Csv => parser.parse_csv(&text),
-        FileFormat::Json => parser.parse_json(&text),
+        FileFormat::Csv => parser.parse_csv(text),
+        FileFormat::Json => parser.parse_json(text),
     }
     if parser.errors.is_empty() {
-        warnings.extend(parser.warnings);
-        warnings.extend(space_warnings(&parser.lists));
-        Ok((parser.lists, warnings))
+        Ok([parser.warnings, parser.spaces.into_messages()].concat())
     } else {
         Err(parser.errors.join("; "))
     }
 }
 
-/// Warns about owners and topics with surrounding spaces: such a rule would deny nothing.
-fn space_warnings(lists: &[OwnRules]) -> Vec<String> {
-    let mut warnings = ImportWarnings::default();
-    for (_, name, rules) in lists.iter().flat_map(OwnRules::read) {
-        warnings.check_spaces(name);
-        for rule in rules {
-            warnings.check_spaces(&rule.topic.to_string());
-        }
-    }
-    warnings.into_messages()
-}
-
-impl Parser {
+impl Parser<'_> {
     fn parse_csv(&mut self, text: &str) {
         let mut table = match Table::open(text, &COLUMNS, &REQUIRED) {
             Ok(table) => table,
@@ -178,7 +167,7 @@ impl Parser {
             }
             match rule(&row) {
                 Ok((own, weight)) => {
-                    self.lists.push(own);
+                    self.add_list(own);
                     self.add_weight(weight, || row.line);
                 }
                 Err(why) => self.add_error(row.line, &why),
@@ -189,10 +178,9 @@ impl Parser {
     }
 
     fn parse_json(&mut self, text: &str) {
-        // What is allocated before, or without, any rule: a slice per element, and a list per object.
+        // What is allocated before, or without, any rule: a slice per element.
         let slices = text.matches([',', '\n']).count() * size_of::<&RawValue>();
-        let lists = text.matches('{').count() * size_of::<OwnRules>();
-        if let Err(error) = MemoryAllowance::admit(slices + lists) {
+        if let Err(error) = MemoryAllowance::admit(slices) {
             return self.errors.push(error.to_string());
         }
         let entries = if text.trim_start().starts_with('[') {
@@ -220,7 +208,10 @@ impl Parser {
                         (user, client) => OwnRules::of(user.flatten(), client.flatten(), rules),
                     };
                     match own {
-                        Ok(own) => self.lists.push(own),
+                        Ok(own) => {
+                            self.add_list(own);
+                            self.add_weight(1, || line_of(text, entry));
+                        }
                         Err(why) => self.add_error(line_of(text, entry), &why),
                     }
                 }
@@ -252,15 +243,27 @@ impl Parser {
         rules
     }
 
-    /// Counts a rule towards the ACL's size limit and the memory budget.
+    fn add_list(&mut self, own: OwnRules) {
+        // A rule whose owner or topic has surrounding spaces would deny nothing.
+        if let Ok((_, name, rules)) = own.read() {
+            self.spaces.check_spaces(name);
+            for rule in rules {
+                self.spaces.check_spaces(&rule.topic.to_string());
+            }
+        }
+        if let Err(why) = (self.sink)(own) {
+            self.has_stopped = true;
+            self.errors.push(why);
+        }
+    }
+
+    /// Counts a rule towards the memory budget.
     fn add_weight(&mut self, weight: usize, line: impl FnOnce() -> usize) {
         self.weight += weight;
-        if self.weight > DynamicAcl::RULES_MAX {
-            self.add_error(line(), &DynamicAclError::Full.to_string());
-        } else if self.weight % CHECK_WEIGHT < weight
+        if self.weight % CHECK_WEIGHT < weight
             && let Err(error) = self.allowance.check()
         {
-            self.is_out_of_memory = true;
+            self.has_stopped = true;
             self.add_error(line(), &error.to_string());
         }
     }
@@ -270,9 +273,7 @@ impl Parser {
     }
 
     const fn should_stop(&self) -> bool {
-        self.is_out_of_memory
-            || self.errors.len() >= ERRORS_MAX
-            || self.weight > DynamicAcl::RULES_MAX
+        self.has_stopped || self.errors.len() >= ERRORS_MAX
     }
 }
 
@@ -315,61 +316,54 @@ fn line_of(text: &str, part: &RawValue) -> usize {
     text[..position].matches('\n').count() + 1
 }
 
-/// Exports a dynamic ACL in chunks.
+/// Formats an export in chunks.
 #[derive(Debug)]
 pub(super) struct RulesFile {
     format: FileFormat,
-    acl: DynamicAcl,
-    names: vec::IntoIter<(RuleScope, Box<str>)>,
-    /// The header or separator to write before the next entry.
-    before: String,
-    /// The text to write after the last entry.
-    end: &'static str,
+    chunk: String,
+    /// What precedes the next JSON entry.
+    separator: &'static str,
 }
 
 impl RulesFile {
-    pub(super) fn new(format: FileFormat, acl: DynamicAcl) -> Self {
-        let names = acl.names().map(|(scope, name)| (scope, name.into()));
-        let mut names: Vec<(RuleScope, Box<str>)> = names.collect();
-        names.sort_unstable();
-        let (before, end) = match format {
-            FileFormat::Csv => (COLUMNS.map(|it| it.name).join(",") + "\n", ""),
-            FileFormat::Json => ("[\n".to_owned(), "\n]\n"),
+    pub(super) fn new(format: FileFormat) -> Self {
+        let chunk = match format {
+            FileFormat::Csv => COLUMNS.map(|it| it.name).join(",") + "\n",
+            FileFormat::Json => "[\n".to_owned(),
         };
         Self {
             format,
-            names: names.into_iter(),
-            acl,
-            before,
-            end,
+            chunk,
+            separator: "",
         }
     }
 
-    /// The next chunk; empty at the end.
-    pub(super) fn next_chunk(&mut self) -> String {
-        let mut part = String::new();
-        while part.len() < CHUNK_BYTES {
-            part += &core::mem::take(&mut self.before);
-            let Some((scope, name)) = self.names.next() else {
-                part += core::mem::take(&mut self.end);
-                break;
-            };
-            let rules = self.acl.rules(scope, &name);
-            match self.format {
-                FileFormat::Csv => {
-                    let lines = rules.iter().map(|rule| line(scope, &name, rule));
-                    part.extend(lines);
-                }
-                FileFormat::Json => {
-                    let own = OwnRules::new(scope, &name, rules);
-                    part += &serde_json::to_string(&own).unwrap_or_default();
-                    if !self.names.as_slice().is_empty() {
-                        ",\n".clone_into(&mut self.before);
-                    }
-                }
+    /// Adds an owner's rules, and returns a chunk if one is complete.
+    pub(super) fn push(
+        &mut self,
+        scope: RuleScope,
+        name: &str,
+        rules: &[DynamicRule],
+    ) -> Option<String> {
+        match self.format {
+            FileFormat::Csv => self
+                .chunk
+                .extend(rules.iter().map(|it| line(scope, name, it))),
+            FileFormat::Json => {
+                let own = OwnRules::new(scope, name, rules);
+                self.chunk += core::mem::replace(&mut self.separator, ",\n");
+                self.chunk += &serde_json::to_string(&own).unwrap_or_default();
             }
         }
-        part
+        (self.chunk.len() >= CHUNK_BYTES).then(|| core::mem::take(&mut self.chunk))
+    }
+
+    /// The last chunk.
+    pub(super) fn finish(self) -> String {
+        match self.format {
+            FileFormat::Csv => self.chunk,
+            FileFormat::Json => self.chunk + "\n]\n",
+        }
     }
 }
 

@@ -1,23 +1,29 @@
 //! Import and export of all ACL rules as one file.
 
+use std::{io, thread};
+
 use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::{DefaultBodyLimit, FromRequest, Request};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use broker_access::RuleList;
-use broker_control::{BrokerHandle, MemoryAllowance, OnExisting, RulesChange};
+use broker_access::DynamicRule;
+use broker_control::{BrokerHandle, MemoryAllowance, OnExisting, RuleTexts, RulesChange};
 use futures_lite::stream;
 use serde::{Deserialize, Serialize};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::sync::mpsc;
 use utoipa::{IntoParams, ToSchema};
 
 use super::file::{FileFormat, RulesFile, read};
-use super::{Existing, ManyRules, OwnRules, rules};
+use super::{Existing, ManyRules, OwnRules, rules, unreadable};
+use crate::request::import_file::import_text;
 use crate::request::{ErrorCode, Parameters, Problem, Subjects, body_error, run_blocking};
 
-/// Size limit of an import, enough for the maximum number of rules.
-const FILE_BYTES_MAX: usize = 128 << 20;
+/// Size limit of an import. A larger file is refused.
+const FILE_BYTES_MAX: usize = 512 << 20;
+
+/// The weight of the parsed rules that are collected before they are converted to text.
+const GROUP_WEIGHT: usize = 2048;
 
 /// Export options
 #[derive(Deserialize, IntoParams)]
@@ -106,18 +112,35 @@ impl<S: Send + Sync> FromRequest<S> for UploadedFile {
 
 impl UploadedFile {
     /// Returns the rule lists, the number of rules, and warnings.
-    fn read(self) -> Result<(Vec<RuleList>, usize, Vec<String>), Problem> {
-        let (lists, warnings) = read(self.format, &self.bytes).map_err(Problem::bad_request)?;
-        if self.format == FileFormat::Csv && lists.is_empty() {
-            return Err(Problem::bad_request("no rules found below the header"));
+    fn read(self) -> Result<(RuleTexts, usize, Vec<String>), String> {
+        let (text, mut warnings) = import_text(&self.bytes)?;
+        drop(self.bytes);
+        let mut texts = RuleTexts::default();
+        // In groups, so that the audit entry names the owners before their rules.
+        let mut convert = |group: &mut ManyRules| {
+            self.subjects.record(group);
+            group.0.drain(..).try_for_each(|own| {
+                let (scope, name, rules) = own.read()?;
+                texts.push(scope, name, rules).map_err(|it| it.to_string())
+            })
+        };
+        let (mut group, mut weight, mut total) = (ManyRules(Vec::new()), 0, 0);
+        warnings.extend(read(self.format, &text, &mut |own| {
+            let (_, _, rules) = own.read()?;
+            total += rules.len();
+            weight += 1 + rules.iter().map(DynamicRule::weight).sum::<usize>();
+            group.0.push(own);
+            if weight < GROUP_WEIGHT {
+                return Ok(());
+            }
+            weight = 0;
+            convert(&mut group)
+        })?);
+        convert(&mut group)?;
+        if self.format == FileFormat::Csv && total == 0 {
+            return Err("no rules found below the header".to_owned());
         }
-        let lists = ManyRules(lists);
-        self.subjects.record(&lists);
-        let lists = lists.0.into_iter().map(OwnRules::into_list);
-        let lists = lists.collect::<Result<Vec<_>, _>>();
-        let lists = lists.map_err(Problem::bad_request)?;
-        let total = lists.iter().map(|(_, _, rules)| rules.len()).sum();
-        Ok((lists, total, warnings))
+        Ok((texts, total, warnings))
     }
 }
 
@@ -129,13 +152,21 @@ pub(crate) async fn export_rules(
     broker: BrokerHandle,
     Parameters(query): Parameters<ExportQuery>,
 ) -> Result<Response, Problem> {
-    let acl = rules(&broker).await?.dynamic_acl();
-    let format = query.format.unwrap_or_default();
-    let file = run_blocking(move || Ok(RulesFile::new(format, acl))).await?;
-    let parts = stream::try_unfold(file, |mut file| async move {
-        let (part, file) = spawn_blocking(move || (file.next_chunk(), file)).await?;
-        Ok::<_, JoinError>((!part.is_empty()).then_some((part, file)))
-    });
+    let (rules, format) = (rules(&broker).await?, query.format.unwrap_or_default());
+    // Full: the export waits for the client. It has its own thread, so that a slow client holds up nothing else.
+    let (chunks, mut receiver) = mpsc::channel(1);
+    let export = move || {
+        let mut file = RulesFile::new(format);
+        let send = |chunk| chunks.blocking_send(chunk).map_err(io::Error::other);
+        let exported = rules.for_each(|scope, name, rules| {
+            file.push(scope, name, rules).map(Ok).map_or(Ok(()), send)
+        });
+        // The client may be gone.
+        _ = send(exported.map(|()| file.finish()));
+    };
+    let thread = thread::Builder::new().name("acl-export".to_owned());
+    thread.spawn(export).map_err(|error| unreadable(&error))?;
+    let parts = stream::poll_fn(move |context| receiver.poll_recv(context));
     let (kind, name) = match format {
         FileFormat::Csv => ("text/csv; charset=utf-8", "rules.csv"),
         FileFormat::Json => ("application/json", "rules.json"),
@@ -148,10 +179,11 @@ pub(crate) async fn export_rules(
     Ok((head, Body::from_stream(parts)).into_response())
 }
 
-/// Import ACL rules atomically
+/// Import ACL rules
 ///
 /// The body is the output of `export_rules`, or has one JSON object per line. It replaces the rules of each client or user that it names,
-/// unless `existing` says otherwise; other rules stay. Errors are reported with their line numbers.
+/// unless `existing` says otherwise; other rules stay. Errors are reported with their line numbers, and change nothing.
+/// A large file is written in batches, each atomically.
 #[utoipa::path(post, path = "/authorization/sources/built_in_database/import_rules", tag = "Rules", params(ImportQuery), request_body(content((Vec<OwnRules> = "application/json"), (String = "text/csv"))), responses((status = 200, body = ImportedRules)))]
 pub(crate) async fn import_rules(
     broker: BrokerHandle,
@@ -159,12 +191,13 @@ pub(crate) async fn import_rules(
     file: UploadedFile,
 ) -> Result<Json<ImportedRules>, Problem> {
     let rules = rules(&broker).await?;
-    let (lists, total, warnings) = run_blocking(move || file.read()).await?;
+    let (lists, total, warnings) =
+        run_blocking(move || file.read().map_err(Problem::bad_request)).await?;
     let on_existing = query.existing.map_or(OnExisting::Replace, OnExisting::from);
-    let change = RulesChange::Set(lists, on_existing);
     let difference = if query.dry_run {
-        run_blocking(move || rules.dry_run(change).map_err(Problem::from)).await?
+        run_blocking(move || rules.dry_run(lists, on_existing).map_err(Problem::from)).await?
     } else {
+        let change = RulesChange::Import(lists, on_existing);
         broker.change_rules(change).await?.unwrap_or_default()
     };
     Ok(Json(ImportedRules {

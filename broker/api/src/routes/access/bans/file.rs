@@ -12,6 +12,9 @@ use super::BanView;
 use crate::request::import_file::{FileBody, import_text};
 use crate::request::{Problem, run_blocking, time};
 
+/// Number of bans per request of an import.
+const BATCH_BANS: usize = 10_000;
+
 /// The columns of a CSV import.
 const COLUMNS: [Column; 6] = [
     Column::new("as", Cells::Keyword),
@@ -108,10 +111,10 @@ impl BanFile {
         Ok(file)
     }
 
-    /// The body for `/banned/bulk`.
-    #[must_use]
-    pub fn to_request(&self) -> String {
-        serde_json::to_string(&self.bans).unwrap_or_default()
+    /// The bodies for `/banned/bulk`.
+    pub fn requests(&self) -> impl Iterator<Item = String> {
+        let batches = self.bans.chunks(BATCH_BANS);
+        batches.map(|bans| serde_json::to_string(bans).unwrap_or_default())
     }
 
     fn add(

@@ -13,7 +13,7 @@ use serde_json::json;
 use shard_engine::limits::ACTIVITY_ID_BYTES_MAX;
 use utoipa::ToSchema;
 
-use super::revoke::{BANS, revocations};
+use super::revoke::{BANS, revoked_at};
 use crate::request::{AuditNames, Audited, Body, ErrorCode, Problem, run_blocking};
 use crate::routes::access::List;
 use crate::routes::access::users::{AUTHENTICATOR, write_error};
@@ -73,8 +73,7 @@ pub(crate) async fn enrol_devices(
     check_tenants(&config)?;
     let mut bans = Vec::new();
     for by in BANS {
-        let revoked = revocations(broker, by);
-        let revoked = ids.iter().filter(|id| revoked.contains_key(id.as_str()));
+        let revoked = ids.iter().filter(|id| revoked_at(broker, by, id).is_some());
         bans.extend(revoked.map(|id| (by, Box::<str>::from(id.as_str()))));
     }
     if let Some((_, id)) = bans.first().filter(|_| !replace) {

@@ -4,7 +4,7 @@ use broker_access::{ImportedUser, Password, User};
 use broker_control::{BrokerHandle, random_bytes};
 
 use super::enrol::{check_id, check_tenants};
-use super::revoke::{BANS, revocations};
+use super::revoke::{BANS, revoked_at};
 use crate::request::{ErrorCode, Problem};
 
 /// Checks that an imported user can be a device.
@@ -30,8 +30,7 @@ pub fn check_imported_device(user: &ImportedUser) -> Result<(), String> {
 pub(crate) fn check_enrolment(broker: &BrokerHandle, ids: &[String]) -> Result<(), Problem> {
     check_tenants(&broker.config())?;
     for by in BANS {
-        let revoked = revocations(broker, by);
-        if let Some(id) = ids.iter().find(|id| revoked.contains_key(id.as_str())) {
+        if let Some(id) = ids.iter().find(|id| revoked_at(broker, by, id).is_some()) {
             let message = format!("the device `{id}` is revoked; remove it from the file");
             return Err(Problem::new(ErrorCode::AlreadyExists, message));
         }

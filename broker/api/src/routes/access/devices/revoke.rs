@@ -1,7 +1,5 @@
 //! Revoking a device. A client with a certificate needs no user, so only bans keep it out.
 
-use std::collections::BTreeMap;
-
 use axum::http::StatusCode;
 use broker_access::BannedBy;
 use broker_control::{Ban, BrokerHandle, wall_time};
@@ -27,9 +25,7 @@ pub(crate) async fn revoke_device(
     let broker = &context.broker;
     require_device(broker, &id).await?;
     // Every node gets this request, and may have the changes by replication already.
-    let is_revoked = BANS
-        .iter()
-        .all(|by| revocations(broker, *by).contains_key(&*id));
+    let is_revoked = BANS.iter().all(|by| revoked_at(broker, *by, &id).is_some());
     let mut banned = Ok(());
     if !is_revoked {
         let (users, (_, change)) = (broker.stored_users(), enrol::generate(&id)?);
@@ -53,9 +49,8 @@ pub(crate) async fn revoke_device(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// The devices that have a revocation ban of this kind, with its time.
-pub(super) fn revocations(broker: &BrokerHandle, by: BannedBy) -> BTreeMap<Box<str>, UnixMillis> {
-    let bans = broker.bans(wall_time()).into_iter();
-    let bans = bans.filter(|ban| ban.by == by && ban.is_revocation());
-    bans.map(|ban| (ban.who, ban.since)).collect()
+/// The time of a device's revocation ban of this kind, if it has one.
+pub(super) fn revoked_at(broker: &BrokerHandle, by: BannedBy, id: &str) -> Option<UnixMillis> {
+    let ban = broker.bans().find(by, id, wall_time());
+    ban.filter(Ban::is_revocation).map(|ban| ban.since)
 }

@@ -1,6 +1,8 @@
 //! Tests of the ban store: persistence, atomicity and limits.
 
+use cluster_link::FeatureLevel;
 use store_rocks::KvTable;
+use tokio::sync::watch;
 
 use super::*;
 
@@ -33,8 +35,8 @@ fn bans_survive_a_restart() {
     ));
     drop(bans);
     let bans = BanStore::open(path).expect("the stored data is valid");
-    assert_eq!(bans.list(NOW), [bot, mallory.clone()]);
-    assert_eq!(bans.list(UnixMillis(2000)), [mallory]);
+    assert_eq!(bans.page(0, 100, NOW).0, [bot, mallory.clone()]);
+    assert_eq!(bans.page(0, 100, UnixMillis(2000)).0, [mallory]);
     assert!(
         bans.remove(&[(BannedBy::Username, "mallory".into())])
             .expect("written")
@@ -46,7 +48,7 @@ fn bans_survive_a_restart() {
     );
     drop(bans);
     let bans = BanStore::open(path).expect("the stored data is valid");
-    assert_eq!(bans.list(NOW).len(), 1);
+    assert_eq!(bans.page(0, 100, NOW).0.len(), 1);
 }
 
 #[test]
@@ -57,7 +59,7 @@ fn adding_bans_is_atomic() {
     let refused = bans.add(addresses.into(), NOW);
     let message = refused.expect_err("the address is invalid").to_string();
     assert!(message.starts_with("peerhost here: "), "{message}");
-    assert!(bans.list(NOW).is_empty());
+    assert!(bans.page(0, 100, NOW).0.is_empty());
     let named = |who: &str| ban(BannedBy::ClientId, who, None);
     let (first, second) = (named("a"), named("b"));
     let later = Ban {
@@ -68,10 +70,23 @@ fn adding_bans_is_atomic() {
     bans.add(twice, NOW).expect("written");
     drop(bans);
     let bans = BanStore::open(folder.path()).expect("the stored data is valid");
-    assert_eq!(bans.list(NOW), [later, second]);
+    assert_eq!(bans.page(0, 100, NOW).0, [later, second]);
     let full = (0..=BANS_MAX).map(|number| named(&number.to_string()));
-    assert!(matches!(bans.add(full.collect(), NOW), Err(BanError::Full)));
-    assert_eq!(bans.list(NOW).len(), 2);
+    let level = watch::Sender::new(FeatureLevel(2));
+    bans.legacy_limits.follow(&level.subscribe());
+    assert!(matches!(
+        bans.add(full.clone().collect(), NOW),
+        Err(BanError::Full)
+    ));
+    assert_eq!(bans.page(0, 0, NOW).1, 2);
+    level.send_replace(FeatureLevel::LARGE_ACCESS_TABLES);
+    bans.add(full.collect(), NOW).expect("there is no limit");
+    assert_eq!(
+        bans.page(BANS_MAX + 2, 5, NOW),
+        (vec![named("b")], BANS_MAX + 3)
+    );
+    bans.clear().expect("written");
+    assert!(bans.index().is_empty());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Counting the rules that a change adds and removes.
 
-use broker_access::{DynamicAcl, DynamicRule, RuleList};
+use broker_access::{DynamicRule, ListChange};
 
 /// The effect of a change on the ACL rules.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -12,16 +12,14 @@ pub struct RulesDifference {
 }
 
 impl RulesDifference {
-    /// Compares `lists` with the lists of the same subjects in `before`.
-    pub(super) fn of(before: &DynamicAcl, lists: &[RuleList]) -> Self {
-        let mut difference = Self::default();
-        for (scope, name, after) in lists {
-            let before = before.rules(*scope, name);
+    /// Adds the effect of `changes`.
+    pub(super) fn count(&mut self, changes: &[ListChange]) {
+        for ListChange { before, after, .. } in changes {
+            let before = before.as_ref().map_or(&[][..], |it| it);
             let unchanged = lcs_length(before, after);
-            difference.added += after.len() - unchanged;
-            difference.removed += before.len() - unchanged;
+            self.added += after.len() - unchanged;
+            self.removed += before.len() - unchanged;
         }
-        difference
     }
 }
 

@@ -1,7 +1,9 @@
 //! Tests of the ACL rule store: persistence, validation and dry runs.
 
-use broker_access::{Actions, Effect, Pattern};
+use broker_access::{Actions, DynamicRule, Effect, Pattern};
+use cluster_link::FeatureLevel;
 use store_rocks::KvTable;
+use tokio::sync::watch;
 
 use super::*;
 
@@ -25,24 +27,87 @@ fn set(scope: RuleScope, lists: &[(&str, &[&str])], on_existing: OnExisting) -> 
 /// All rules as lines.
 fn lines(rules: &RuleStore) -> Vec<String> {
     let mut lines = Vec::new();
-    for scope in [RuleScope::Client, RuleScope::User, RuleScope::All] {
-        let lists = match scope {
-            RuleScope::All => vec![(
-                Box::default(),
-                rules.dynamic_acl().rules(scope, "").to_vec(),
-            )],
-            RuleScope::Client | RuleScope::User => rules.list(scope, None, 100).expect("readable"),
-        };
-        for (name, list) in lists {
-            assert_eq!(
-                rules.dynamic_acl().rules(scope, &name),
-                list,
-                "as in memory"
-            );
-            lines.extend(list.iter().map(|rule| rule.line(scope, &name)));
-        }
-    }
+    let listed = rules.for_each(|scope, name, list| {
+        lines.extend(list.iter().map(|rule| rule.line(scope, name)));
+        Ok(())
+    });
+    listed.expect("readable");
     lines
+}
+
+/// Makes a change on a broker without sessions.
+fn apply(store: &RuleStore, change: RulesChange) -> Result<Option<RulesDifference>, RulesError> {
+    store.change(change, &|| store.set_applied(store.dynamic_acl().version()))
+}
+
+fn dry_run(store: &RuleStore, change: RulesChange) -> Result<RulesDifference, RulesError> {
+    let RulesChange::Set(lists, on_existing) = change else {
+        unreachable!("the tests pass lists")
+    };
+    let mut texts = RuleTexts::default();
+    for (scope, name, rules) in lists {
+        texts.push(scope, &name, &rules)?;
+    }
+    store.dry_run(texts, on_existing)
+}
+
+/// Gives each client a rule that weighs as much as a thousand typical ones.
+fn heavy(clients: core::ops::Range<usize>, on_existing: OnExisting) -> RulesChange {
+    let (mut texts, topic) = (
+        RuleTexts::default(),
+        Pattern::Exactly("/".repeat(6055).into()),
+    );
+    let rules = [DynamicRule { topic, ..rule("a") }];
+    assert_eq!(rules[0].weight(), 1000);
+    for name in clients.map(|number| format!("{number:03}")) {
+        texts.push(RuleScope::Client, &name, &rules).expect("short");
+    }
+    RulesChange::Import(texts, on_existing)
+}
+
+#[test]
+fn an_import_is_validated_whole_and_limited_only_for_older_nodes() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let rules = RuleStore::open(folder.path()).expect("a new store opens");
+    apply(&rules, heavy(99..100, OnExisting::Refuse)).expect("written");
+    let level = watch::Sender::new(FeatureLevel(2));
+    rules.legacy_limits.follow(&level.subscribe());
+    assert!(matches!(
+        apply(&rules, heavy(0..100, OnExisting::Refuse)),
+        Err(RulesError::Exists(_))
+    ));
+    assert!(matches!(
+        apply(&rules, heavy(0..501, OnExisting::Replace)),
+        Err(RulesError::Full)
+    ));
+    assert_eq!(lines(&rules).len(), 1);
+    apply(&rules, heavy(0..500, OnExisting::Replace)).expect("within the limit");
+    let more = set(RuleScope::User, &[("u", &["a"])], OnExisting::Refuse);
+    assert!(matches!(apply(&rules, more.clone()), Err(RulesError::Full)));
+    level.send_replace(FeatureLevel::LARGE_ACCESS_TABLES);
+    apply(&rules, more).expect("there is no limit");
+    assert!(rules.dynamic_acl().weight() < 32_000);
+    assert_eq!(rules.dynamic_acl().count(RuleScope::Client), 500);
+    apply(&rules, RulesChange::Clear).expect("written");
+    assert!(lines(&rules).is_empty() && !rules.dynamic_acl().has_stored_rules());
+}
+
+#[test]
+fn a_copy_is_shared_and_never_ahead_of_the_shards() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let rules = RuleStore::open(folder.path()).expect("a new store opens");
+    let change = |topic| set(RuleScope::User, &[("u", &[topic])], OnExisting::Replace);
+    let load = |client| {
+        let copy = rules.load(client, Some("u")).expect("readable").rules?;
+        copy.downcast_ref::<ClientRules>()?.user.clone()
+    };
+    apply(&rules, change("applied")).expect("written");
+    let without_shards = |change| RuleStore::change(&rules, change, &|| {}).expect("written");
+    without_shards(change("pending"));
+    without_shards(heavy(0..50, OnExisting::Refuse));
+    let [one, other] = ["c", "d"].map(|client| load(client).expect("the user has rules"));
+    assert!(Arc::ptr_eq(&one, &other));
+    assert_eq!(one[..], [rule("applied")]);
 }
 
 #[test]
@@ -73,15 +138,18 @@ fn rules_survive_a_restart() {
         set(RuleScope::All, &[("", &["all"])], OnExisting::Replace),
         RulesChange::Remove(RuleScope::Client, "c,2".into()),
     ] {
-        assert!(rules.change(change).expect("written").is_some());
+        assert!(apply(&rules, change).expect("written").is_some());
     }
     let again = RulesChange::Remove(RuleScope::Client, "c,2".into());
-    assert!(rules.change(again).expect("nothing to write").is_none());
-    let refused = rules.change(set(
-        RuleScope::User,
-        &[("new", &["a"]), ("bob", &["a"])],
-        OnExisting::Refuse,
-    ));
+    assert!(apply(&rules, again).expect("nothing to write").is_none());
+    let refused = apply(
+        &rules,
+        set(
+            RuleScope::User,
+            &[("new", &["a"]), ("bob", &["a"])],
+            OnExisting::Refuse,
+        ),
+    );
     assert!(matches!(refused, Err(RulesError::Exists(name)) if &*name == "bob"));
     let expected = [
         "allow client \"c 1\" publish,subscribe \"a b\"",
@@ -96,10 +164,10 @@ fn rules_survive_a_restart() {
     let rules = RuleStore::open(folder.path()).expect("the stored data is valid");
     assert_eq!(lines(&rules), expected);
     let rest = rules
-        .list(RuleScope::User, Some("alice"), 1)
+        .names(RuleScope::User, Some("alice"), 1)
         .expect("readable");
-    assert_eq!((rest.len(), &*rest[0].0), (1, "bob"));
-    let cleared = rules.change(RulesChange::Clear).expect("written");
+    assert_eq!((rest.len(), &*rest[0]), (1, "bob"));
+    let cleared = apply(&rules, RulesChange::Clear).expect("written");
     assert_eq!(cleared.map(|it| (it.added, it.removed)), Some((0, 6)));
     drop(rules);
     let rules = RuleStore::open(folder.path()).expect("the stored data is valid");
@@ -115,11 +183,25 @@ fn unparsable_rules_are_neither_stored_nor_loaded() {
         &[("alice", &["a\nallow all"])],
         OnExisting::Replace,
     );
-    assert!(matches!(rules.change(change), Err(RulesError::Io(_))));
+    assert!(matches!(apply(&rules, change), Err(RulesError::Io(_))));
     assert_eq!(lines(&rules), [""; 0]);
+    let entry = (&b"ualice"[..], Some(&b"nonsense"[..]));
+    let map = rules.map().expect("it has a directory");
+    map.change([entry], &mut |_| FORMAT.to_vec())
+        .expect("written");
+    drop(rules);
+    let rules = RuleStore::open(folder.path()).expect("only one user is affected");
+    let error = rules.load("c", Some("alice")).expect_err("damaged");
+    assert!(
+        error.to_string().ends_with("`alice` are damaged"),
+        "{error}"
+    );
+    assert!(rules.load("c", Some("bob")).is_ok());
+    apply(&rules, RulesChange::Remove(RuleScope::User, "alice".into())).expect("written");
+    assert!(rules.load("c", Some("alice")).is_ok());
     drop(rules);
     for (key, text, message) in [
-        ("ualice", "nonsense", "`alice` are damaged"),
+        ("x", "nonsense", "are damaged"),
         ("", "99", "has an unsupported format version"),
     ] {
         let table = KvTable::open(folder.path(), CACHE_BYTES).expect("not in use");
@@ -172,12 +254,15 @@ fn a_dry_run_reports_the_same_difference_as_the_change() {
     ] {
         let before = lines(&rules);
         let expected = RulesDifference { added, removed };
-        assert_eq!(rules.dry_run(change.clone()).expect("possible"), expected);
+        assert_eq!(dry_run(&rules, change.clone()).expect("possible"), expected);
         assert_eq!(lines(&rules), before);
-        assert_eq!(rules.change(change).expect("written"), Some(expected));
+        assert_eq!(apply(&rules, change).expect("written"), Some(expected));
     }
     let many = lists(&[(client, &["x"; 99])], OnExisting::Extend);
-    for problem in [rules.dry_run(many.clone()).err(), rules.change(many).err()] {
+    for problem in [
+        dry_run(&rules, many.clone()).err(),
+        apply(&rules, many).err(),
+    ] {
         let message = problem.map(|problem| problem.to_string());
         assert_eq!(
             message.as_deref(),
@@ -190,10 +275,10 @@ fn a_dry_run_reports_the_same_difference_as_the_change() {
 fn without_a_folder_there_can_be_no_rules() {
     let rules = RuleStore::default();
     let change = set(RuleScope::All, &[("", &["a"])], OnExisting::Replace);
-    assert!(matches!(rules.change(change), Err(RulesError::Io(_))));
+    assert!(matches!(apply(&rules, change), Err(RulesError::Io(_))));
     assert!(
         rules
-            .list(RuleScope::User, None, 1)
+            .names(RuleScope::User, None, 1)
             .is_ok_and(|none| none.is_empty())
     );
 }

@@ -8,7 +8,7 @@ import { Filter, useParam } from "../../ui/filters";
 import { count, time } from "../../ui/format";
 import { Card, Mono, Page } from "../../ui/layout";
 import { approve } from "../../ui/overlays";
-import { PAGE_SIZE, usePaging } from "../../ui/paging";
+import { usePaging } from "../../ui/paging";
 import { Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
 import { BYTES, Names, openImport } from "./importing";
@@ -32,7 +32,8 @@ export function addBan(who?: string) {
       { name: "reason", label: t("Reason") },
     ],
     submit: async (body) => {
-      const old = (await api.GET("/banned")).data?.data.find(({ as, who }) => as === body.as && who === body.who);
+      const found = await api.GET("/banned", { params: { query: { who: body.who } } });
+      const old = found.data?.data.find(({ as }) => as === body.as);
       if (old) await approve(t("Replace"), t("{name} is already banned. Replace that ban?", { name: old.who }));
       await api.POST("/banned", { body });
     },
@@ -58,12 +59,8 @@ const importBans = () =>
 
 export function Bans() {
   const [search] = useParam("search");
-  const bans = useGet("/banned");
-  const {
-    byNumber: { page },
-    pager,
-  } = usePaging(search);
-  const matching = bans.data?.data.filter(({ who }) => who.includes(search)) ?? [];
+  const { byNumber, pager } = usePaging(search);
+  const bans = useGet("/banned", { query: { ...byNumber, like_who: search || undefined } }, { keep: true });
   return (
     <Page
       title={t("Bans")}
@@ -78,9 +75,9 @@ export function Bans() {
     >
       <Card flush>
         <Loaded query={bans}>
-          {() => (
+          {({ data }) => (
             <Table
-              rows={matching.slice((page - 1) * PAGE_SIZE, page * PAGE_SIZE)}
+              rows={data}
               empty={search ? t("Nothing matches.") : t("No bans.")}
               columns={[
                 [t("Value"), (row) => <Mono>{row.who}</Mono>],
@@ -95,7 +92,7 @@ export function Bans() {
             />
           )}
         </Loaded>
-        {pager({ data: { meta: { hasnext: matching.length > page * PAGE_SIZE } }, isPlaceholderData: false })}
+        {pager(bans)}
       </Card>
     </Page>
   );

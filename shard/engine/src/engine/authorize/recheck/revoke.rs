@@ -2,7 +2,7 @@
 
 use shard_session::Delivery;
 use shard_topics::SubscriptionId;
-use wire_message::{FilterTarget, Instant};
+use wire_message::{ClientId, FilterTarget, Instant};
 use wire_mqtt::{PacketId, ReasonCode, UserProperties};
 
 use super::{Entitlement, RecheckAction};
@@ -19,7 +19,7 @@ impl Engine {
     pub(crate) fn continue_recheck(&mut self, now: Instant, out: &mut Outputs) {
         let mut visited = 0;
         while visited < RECHECKS_PER_TURN_MAX {
-            let Some((key, since)) = self.recheck_handler().next_session() else {
+            let Some((key, since)) = self.recheck_handler().next_session(out) else {
                 return;
             };
             let session = self.clients.sessions.get(key);
@@ -27,6 +27,21 @@ impl Engine {
             self.recheck_session(key, since, now, out);
         }
         self.clients.schedule(now, TimerId::Recheck);
+    }
+
+    /// Rechecks the sessions of these client IDs, in all tenants, without waiting for the pass to reach them.
+    pub(crate) fn recheck_first(&mut self, ids: &[ClientId], now: Instant, out: &mut Outputs) {
+        let Some(round) = self.recheck.round else {
+            return;
+        };
+        for id in ids {
+            let clients = &self.clients;
+            let in_tenants = clients.find_in_tenants(id.as_str()).map(|it| &it.client);
+            let keys = in_tenants.chain([id]).map(|it| clients.find(it.as_str()));
+            for key in keys.flatten().collect::<Vec<_>>() {
+                self.recheck_session(key, round.since, now, out);
+            }
+        }
     }
 
     /// Rechecks a connected client, ignoring earlier decisions, as when its identity has changed.

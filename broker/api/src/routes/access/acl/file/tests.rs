@@ -3,9 +3,17 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::request::import_file::import_text;
+
+type Lists = BTreeMap<(RuleScope, Box<str>), Vec<DynamicRule>>;
 
 fn read(format: FileFormat, text: &str) -> Result<Vec<OwnRules>, String> {
-    super::read(format, text.as_bytes()).map(|(lists, _)| lists)
+    let ((text, _), mut lists) = (import_text(text.as_bytes())?, Vec::new());
+    super::read(format, &text, &mut |own| {
+        lists.push(own);
+        Ok(())
+    })?;
+    Ok(lists)
 }
 
 /// The rules in ACL file syntax, with their owners.
@@ -16,22 +24,26 @@ fn lines(lists: &[OwnRules]) -> Vec<String> {
     lines.collect()
 }
 
-fn acl(format: FileFormat, text: &str) -> DynamicAcl {
+fn acl(format: FileFormat, text: &str) -> Lists {
     // An owner may occur more than once.
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for own in read(format, text).expect("valid") {
         let (scope, name, rules) = own.into_list().expect("valid");
         all.entry((scope, name)).or_default().extend(rules);
     }
-    let lists = all.into_iter();
-    let lists = lists.map(|((scope, name), rules)| (scope, name, rules));
-    DynamicAcl::default().changed(lists).expect("within limits")
+    all
 }
 
-fn export(format: FileFormat, acl: &DynamicAcl) -> String {
-    let mut file = RulesFile::new(format, acl.clone());
-    let parts = core::iter::from_fn(|| Some(file.next_chunk()).filter(|part| !part.is_empty()));
-    parts.collect()
+fn chunks(format: FileFormat, acl: &Lists) -> Vec<String> {
+    let mut file = RulesFile::new(format);
+    let full = acl
+        .iter()
+        .filter_map(|((scope, name), rules)| file.push(*scope, name, rules));
+    [full.collect(), vec![file.finish()]].concat()
+}
+
+fn export(format: FileFormat, acl: &Lists) -> String {
+    chunks(format, acl).concat()
 }
 
 const JSON: &str = r#"[
@@ -58,7 +70,7 @@ fn a_file_is_the_same_when_it_is_read_and_written_again() {
         CSV
     );
     for format in [FileFormat::Csv, FileFormat::Json] {
-        let nothing = export(format, &DynamicAcl::default());
+        let nothing = export(format, &Lists::default());
         assert_eq!(read(format, &nothing), Ok(Vec::new()), "{nothing}");
     }
 }
@@ -68,8 +80,7 @@ fn a_large_export_is_chunked() {
     let rows = (0..10_000).map(|number| format!("c{number:05},allow,all,topic/{number}\n"));
     let text = "clientid,permission,action,topic\n".to_owned() + &rows.collect::<String>();
     let acl = acl(FileFormat::Csv, &text);
-    let mut file = RulesFile::new(FileFormat::Json, acl.clone());
-    let first = file.next_chunk();
+    let first = chunks(FileFormat::Json, &acl).remove(0);
     assert!(first.len() >= CHUNK_BYTES && first.len() < CHUNK_BYTES + 1000);
     let whole = export(FileFormat::Json, &acl);
     assert!(whole.starts_with(&first) && whole.len() > first.len());
@@ -201,8 +212,8 @@ fn errors_in_json_name_the_line_and_field() {
 
 #[test]
 fn an_empty_name_in_the_only_owner_column_gets_a_warning() {
-    let text = b"username,permission,action,topic\nu,allow,all,a\n,allow,all,b\n";
-    let (_, warnings) = super::read(FileFormat::Csv, text).expect("valid");
+    let text = "username,permission,action,topic\nu,allow,all,a\n,allow,all,b\n";
+    let warnings = super::read(FileFormat::Csv, text, &mut |_| Ok(())).expect("valid");
     let expected = "line 3: the name is empty, so this rule is for all clients";
     assert_eq!(warnings, [expected]);
 }
@@ -213,11 +224,7 @@ fn errors_and_rules_are_bounded() {
     let many = head.to_owned() + &"x\n".repeat(100);
     let problem = read(FileFormat::Csv, &many).expect_err("no rules");
     assert_eq!(problem.matches("; ").count(), ERRORS_MAX - 1);
-    // A rule with this regular expression weighs as much as hundreds of plain ones.
-    let large = head.to_owned() + &"allow,all,a,\\w+\n".repeat(100_000);
-    let problem = read(FileFormat::Csv, &large).expect_err("too much memory");
-    assert!(
-        problem.contains("the rules would exceed the limit of 500000"),
-        "{problem}"
-    );
+    let large = head.to_owned() + &"allow,all,a,\n".repeat(100);
+    let refused = super::read(FileFormat::Csv, &large, &mut |_| Err("full".to_owned()));
+    assert_eq!(refused, Err("full".to_owned()));
 }

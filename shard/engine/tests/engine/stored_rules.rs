@@ -1,0 +1,159 @@
+//! Loading a client's stored ACL rules at CONNECT, and changes that race with it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use shard_engine::{
+    Access, AclAction, AclRules, AuthDecision, ConnectionKey, ControlInput, ControlOutput,
+    CredentialKind, LoadedRules, Permission, Principal, RuleChanges, StoredRules,
+};
+use store_model::UnixMillis;
+use wire_message::{ClientId, Qos};
+use wire_mqtt::{Connect, ReasonCode, Version};
+
+use super::clients::settings_with_access;
+use super::harness::Broker;
+
+/// A client's stored rules are the permission for all its actions. Version 1 changes them to a denial.
+#[derive(Debug)]
+struct Table {
+    version: u32,
+    oldest: u32,
+}
+
+impl AclRules for Table {
+    fn permit(&self, principal: &Principal<'_>, _: &AclAction<'_>) -> Permission {
+        let copy = || principal.grant?.stored_rules.clone();
+        let rules = self.updated(principal).or_else(copy).expect("loaded");
+        *rules.downcast_ref().expect("a permission")
+    }
+}
+
+impl Access for Table {
+    fn authenticate(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
+        AuthDecision::Accept
+    }
+
+    fn disconnect_reason(&self, _: &Principal<'_>, _: UnixMillis) -> Option<ReasonCode> {
+        None
+    }
+
+    fn permits_all(&self) -> bool {
+        false
+    }
+
+    fn rule_changes(&self) -> Option<&dyn RuleChanges> {
+        Some(self)
+    }
+}
+
+impl RuleChanges for Table {
+    fn version(&self) -> u32 {
+        self.version
+    }
+
+    fn oldest_version(&self) -> u32 {
+        self.oldest
+    }
+
+    fn has_stored_rules(&self) -> bool {
+        true
+    }
+
+    fn updated(&self, _: &Principal<'_>) -> Option<StoredRules> {
+        (self.oldest < self.version).then(|| Arc::new(Permission::Deny) as StoredRules)
+    }
+}
+
+fn broker() -> Broker {
+    Broker::with(
+        settings_with_access(Table {
+            version: 0,
+            oldest: 0,
+        }),
+        1,
+    )
+}
+
+/// Installs version 1, and waits until the shard has applied it.
+fn install(broker: &mut Broker, oldest: u32) {
+    broker.control_input(
+        0,
+        ControlInput::Access(Arc::new(Table { version: 1, oldest })),
+    );
+    broker.advance(Duration::from_millis(100));
+    assert!(matches!(
+        broker.control.pop(),
+        Some(ControlOutput::RulesApplied(1))
+    ));
+}
+
+fn request(broker: &mut Broker) -> ConnectionKey {
+    let Some(ControlOutput::LoadRules { connection, .. }) = broker.control.pop() else {
+        unreachable!("the shard requests the rules");
+    };
+    connection
+}
+
+fn reply(broker: &mut Broker, version: u32, permission: Permission) {
+    let (key, rules) = (request(broker), Some(Arc::new(permission) as StoredRules));
+    broker.control_and_settle(ControlInput::LoadedRules(
+        key,
+        Some(LoadedRules { version, rules }),
+    ));
+}
+
+#[test]
+fn a_change_during_the_read_applies_to_the_client() {
+    for is_trimmed_meanwhile in [false, true] {
+        let mut broker = broker();
+        let client = broker.connect(&Connect::new(Version::V5, "c"));
+        install(&mut broker, u32::from(is_trimmed_meanwhile));
+        reply(&mut broker, 0, Permission::Allow);
+        if is_trimmed_meanwhile {
+            assert!(broker.take(client).is_empty());
+            reply(&mut broker, 1, Permission::Deny);
+        }
+        assert!(broker.take(client)[0].contains("Success"));
+        install(&mut broker, 1);
+        assert_eq!(
+            broker.subscribe(client, "a", Qos::AtMostOnce),
+            [ReasonCode::NotAuthorized]
+        );
+    }
+}
+
+#[test]
+fn unreadable_rules_refuse_the_client() {
+    let mut broker = broker();
+    let client = broker.connect(&Connect::new(Version::V5, "c"));
+    let key = request(&mut broker);
+    broker.control_and_settle(ControlInput::LoadedRules(key, None));
+    assert!(broker.take(client)[0].contains("ServerUnavailable"));
+    assert!(broker.is_closed(client));
+}
+
+#[test]
+fn a_named_client_is_rechecked_before_the_pass() {
+    let mut broker = broker();
+    for id in ["other", "named"] {
+        let client = broker.connect(&Connect::new(Version::V5, id));
+        reply(&mut broker, 0, Permission::Allow);
+        broker.subscribe(client, "a", Qos::AtMostOnce);
+    }
+    broker.control_input(
+        0,
+        ControlInput::Access(Arc::new(Table {
+            version: 1,
+            oldest: 0,
+        })),
+    );
+    broker.control_input(0, ControlInput::Recheck([ClientId::new("named")].into()));
+    assert_eq!(broker.count(|it| it.client_revoked), 1);
+    assert!(
+        broker.control.is_empty(),
+        "the change is not applied to all yet"
+    );
+    install(&mut broker, 0);
+    assert_eq!(broker.count(|it| it.client_revoked), 2);
+}
