@@ -75,6 +75,12 @@ impl Client {
                 Err(error @ DecodeError::ReasonCode { .. }) if self.tolerates_size_refusals => {
                     decode_too_large_ack(packet).ok_or(error)?
                 }
+                // A topic may have a control character. Closing would only get the message again.
+                Err(DecodeError::Text(wire_message::TextError::Disallowed))
+                    if !wire_mqtt::has_zero_packet_id(packet) =>
+                {
+                    Packet::decode_lenient(packet, self.version, Side::Client)?
+                }
                 Err(error) => return Err(error.into()),
             };
             self.handle_packet(&packet, out, events)?;

@@ -32,6 +32,6 @@ pub use message::{Message, MessageRef, PublisherId};
 pub use placement::Placement;
 pub use qos::Qos;
 pub use shard_id::{SHARDS_MAX, ShardId, ShardSet};
-pub use text::{TextError, check_text};
+pub use text::{TextError, check_lenient_text, check_text};
 pub use topic_filter::{FilterError, FilterRef, TopicFilter};
 pub use topic_name::{TopicError, TopicName, TopicRef};

@@ -37,6 +37,19 @@ pub fn check_text(bytes: &[u8]) -> Result<&str, TextError> {
     check_characters(text)
 }
 
+/// Like [`check_text`], but accepts control characters and non-characters.
+///
+/// # Errors
+///
+/// [`TextError::NotUtf8`] or [`TextError::Null`].
+pub fn check_lenient_text(bytes: &[u8]) -> Result<&str, TextError> {
+    let text = core::str::from_utf8(bytes).map_err(|_| TextError::NotUtf8)?;
+    if bytes.contains(&0) {
+        return Err(TextError::Null);
+    }
+    Ok(text)
+}
+
 #[cold]
 fn check_characters(text: &str) -> Result<&str, TextError> {
     match text.chars().find_map(character_error) {

@@ -4,7 +4,9 @@ use core::fmt;
 
 use thiserror::Error;
 
-use crate::text::{TextError, check_text, is_plain_topic, is_without_wildcards};
+use crate::text::{
+    TextError, check_lenient_text, check_text, is_plain_topic, is_without_wildcards,
+};
 
 /// Why text is not a topic name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -66,6 +68,16 @@ impl<'a> TopicRef<'a> {
         core::str::from_utf8(bytes)
             .map(Self)
             .map_err(|_| TextError::NotUtf8.into())
+    }
+
+    /// Like [`Self::from_bytes`], but accepts control characters other than U+0000.
+    ///
+    /// # Errors
+    ///
+    /// [`TopicError`], which says which rule was broken.
+    #[inline]
+    pub fn from_bytes_lenient(bytes: &'a [u8]) -> Result<Self, TopicError> {
+        Self::from_bytes(bytes).or_else(|_| Self::new(check_lenient_text(bytes)?))
     }
 
     /// The text.

@@ -59,14 +59,14 @@ impl Ack<'_> {
 }
 
 impl<'a> Ack<'a> {
-    pub(crate) fn decode(
+    pub(crate) fn decode<const LENIENT: bool>(
         kind: PacketType,
         body: &'a [u8],
         version: Version,
         side: Side,
     ) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(body);
-        let mut ack = Self::new(reader.packet_id()?, ReasonCode::Success);
+        let mut ack = Self::new(reader.chosen_id::<LENIENT>()?, ReasonCode::Success);
         // The short forms of 5.0: a missing reason code means success, and a missing property length means no
         // properties.
         if version == Version::V5 && !reader.is_empty() {

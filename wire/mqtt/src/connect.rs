@@ -76,30 +76,32 @@ impl<'a> Connect<'a> {
     }
 
     /// Decodes the body of a CONNECT.
-    pub(crate) fn decode(body: &'a [u8]) -> Result<Self, DecodeError> {
+    pub(crate) fn decode<const LENIENT: bool>(body: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(body);
         let (version, is_bridge) = version(&mut reader)?;
         let flags = reader.u8()?;
-        check_flags(flags, version)?;
+        check_flags::<LENIENT>(flags, version)?;
         let keep_alive_s = reader.u16()?;
         let properties = if version == Version::V5 {
             ConnectProperties::decode(reader.section()?)?
         } else {
             ConnectProperties::default()
         };
-        let client_id = reader.text()?;
+        let client_id = reader.name::<LENIENT>()?;
         let will = if flags & WILL == 0 {
             None
         } else {
             let qos = Qos::from_bits((flags & WILL_QOS) >> 3).ok_or(DecodeError::WillQos)?;
             let retain = flags & WILL_RETAIN != 0;
-            Some(Will::decode(&mut reader, version, qos, retain)?)
+            Some(Will::decode::<LENIENT>(&mut reader, version, qos, retain)?)
         };
         // 3.1 lets the remaining length take precedence over these two flags.
         let has = |flag, reader: &Reader<'_>| {
             flags & flag != 0 && !(version == Version::V31 && reader.is_empty())
         };
-        let username = has(USERNAME, &reader).then(|| reader.text()).transpose()?;
+        let username = has(USERNAME, &reader)
+            .then(|| reader.name::<LENIENT>())
+            .transpose()?;
         let password = has(PASSWORD, &reader)
             .then(|| reader.binary())
             .transpose()?;
@@ -189,7 +191,7 @@ fn version(reader: &mut Reader<'_>) -> Result<(Version, bool), DecodeError> {
 /// Checks the connect flags.
 ///
 /// 3.1 calls the lowest bit, and the will's flags without a will, unused.
-fn check_flags(flags: u8, version: Version) -> Result<(), DecodeError> {
+fn check_flags<const LENIENT: bool>(flags: u8, version: Version) -> Result<(), DecodeError> {
     let strict = version != Version::V31;
     // [v5 3.1.2-3] [v311 3.1.2-3]
     if strict && flags & RESERVED != 0 {
@@ -200,7 +202,7 @@ fn check_flags(flags: u8, version: Version) -> Result<(), DecodeError> {
         return Err(DecodeError::WillFlags);
     }
     // [v311 3.1.2-22]: 5.0 permits a password alone.
-    if version != Version::V5 && flags & (USERNAME | PASSWORD) == PASSWORD {
+    if !LENIENT && version != Version::V5 && flags & (USERNAME | PASSWORD) == PASSWORD {
         return Err(DecodeError::PasswordWithoutUsername);
     }
     Ok(())

@@ -39,12 +39,20 @@ pub enum Frame {
 /// MQTT 5.0 section 2.1.
 #[inline]
 pub fn frame(input: &[u8], size_max: u32) -> Result<Frame, DecodeError> {
+    frame_as::<false>(input, size_max)
+}
+
+#[inline]
+pub(crate) fn frame_as<const LENIENT: bool>(
+    input: &[u8],
+    size_max: u32,
+) -> Result<Frame, DecodeError> {
     let Some((&first_byte, rest)) = input.split_first() else {
         return Ok(Frame::More { wanted: 2 });
     };
     let publish = first_byte >> 4 == PacketType::Publish as u8;
     if !publish {
-        check_first_byte(first_byte)?;
+        check_first_byte::<LENIENT>(first_byte)?;
     } else if first_byte & QOS == QOS {
         return Err(DecodeError::PublishQos);
     }
@@ -70,11 +78,11 @@ pub fn frame(input: &[u8], size_max: u32) -> Result<Frame, DecodeError> {
 }
 
 /// Rejects first bytes, other than those of PUBLISH, that are invalid in every version.
-fn check_first_byte(first_byte: u8) -> Result<(), DecodeError> {
+fn check_first_byte<const LENIENT: bool>(first_byte: u8) -> Result<(), DecodeError> {
     match PacketType::of(first_byte) {
         None => Err(DecodeError::ReservedType),
         Some(PacketType::Pubrel | PacketType::Subscribe | PacketType::Unsubscribe)
-            if first_byte & QOS != 0b0010 =>
+            if !LENIENT && first_byte & QOS != 0b0010 =>
         {
             Err(DecodeError::ReservedFlags)
         }

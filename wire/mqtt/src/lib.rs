@@ -22,6 +22,7 @@ mod encode;
 mod error;
 pub mod forward;
 mod frame;
+mod lenient;
 mod packet;
 mod packet_id;
 mod packet_type;
@@ -44,6 +45,7 @@ pub use connect::{Connect, ConnectProperties, Will, WillProperties, connect_vers
 pub use disconnect::{Disconnect, DisconnectProperties};
 pub use error::{DecodeError, EncodeError};
 pub use frame::{Frame, frame};
+pub use lenient::{clear_packet_id, frame_lenient, has_zero_packet_id};
 pub use packet::Packet;
 pub use packet_id::PacketId;
 pub use packet_type::PacketType;

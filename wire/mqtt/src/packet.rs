@@ -43,6 +43,15 @@ impl<'a> Packet<'a> {
     ///
     /// [`DecodeError`], the first fault found.
     pub fn decode(packet: &'a [u8], version: Version, side: Side) -> Result<Self, DecodeError> {
+        Self::decode_as::<false>(packet, version, side)
+    }
+
+    #[inline]
+    pub(crate) fn decode_as<const LENIENT: bool>(
+        packet: &'a [u8],
+        version: Version,
+        side: Side,
+    ) -> Result<Self, DecodeError> {
         let kind = packet
             .first()
             .and_then(|&first_byte| PacketType::of(first_byte));
@@ -50,25 +59,34 @@ impl<'a> Packet<'a> {
             Some(PacketType::Connect) => crate::connect_version(packet).unwrap_or(version),
             _ => version,
         };
-        let (first_byte, body) = body(packet, version)?;
+        // Only 5.0 forbids a padded length.
+        let (first_byte, body) = body(packet, if LENIENT { Version::V311 } else { version })?;
         let kind = kind.ok_or(DecodeError::ReservedType)?;
         if kind == PacketType::Publish {
-            return Publish::decode_body(first_byte, body, version, side).map(Self::Publish);
+            return Publish::decode_body::<LENIENT>(first_byte, body, version, side)
+                .map(Self::Publish);
         }
-        kind.check(first_byte, version, side)?;
+        let checked_byte = if LENIENT {
+            kind.first_byte()
+        } else {
+            first_byte
+        };
+        kind.check(checked_byte, version, side)?;
         Ok(match kind {
-            PacketType::Connect => Self::Connect(Connect::decode(body)?),
+            PacketType::Connect => Self::Connect(Connect::decode::<LENIENT>(body)?),
             PacketType::Connack => Self::Connack(Connack::decode(body, version)?),
-            PacketType::Publish => {
-                Self::Publish(Publish::decode_body(first_byte, body, version, side)?)
-            }
-            PacketType::Puback => Self::Puback(Ack::decode(kind, body, version, side)?),
-            PacketType::Pubrec => Self::Pubrec(Ack::decode(kind, body, version, side)?),
-            PacketType::Pubrel => Self::Pubrel(Ack::decode(kind, body, version, side)?),
-            PacketType::Pubcomp => Self::Pubcomp(Ack::decode(kind, body, version, side)?),
-            PacketType::Subscribe => Self::Subscribe(Subscribe::decode(body, version)?),
+            PacketType::Publish => Self::Publish(Publish::decode_body::<LENIENT>(
+                first_byte, body, version, side,
+            )?),
+            PacketType::Puback => Self::Puback(Ack::decode::<false>(kind, body, version, side)?),
+            PacketType::Pubrec => Self::Pubrec(Ack::decode::<false>(kind, body, version, side)?),
+            PacketType::Pubrel => Self::Pubrel(Ack::decode::<LENIENT>(kind, body, version, side)?),
+            PacketType::Pubcomp => Self::Pubcomp(Ack::decode::<false>(kind, body, version, side)?),
+            PacketType::Subscribe => Self::Subscribe(Subscribe::decode::<LENIENT>(body, version)?),
             PacketType::Suback => Self::Suback(Suback::decode(body, version)?),
-            PacketType::Unsubscribe => Self::Unsubscribe(Unsubscribe::decode(body, version)?),
+            PacketType::Unsubscribe => {
+                Self::Unsubscribe(Unsubscribe::decode::<LENIENT>(body, version)?)
+            }
             PacketType::Unsuback => Self::Unsuback(Unsuback::decode(body, version)?),
             PacketType::Pingreq => Reader::new(body).finish().map(|()| Self::Pingreq)?,
             PacketType::Pingresp => Reader::new(body).finish().map(|()| Self::Pingresp)?,

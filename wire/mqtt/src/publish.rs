@@ -69,7 +69,7 @@ impl<'a> Publish<'a> {
         if first_byte >> 4 != PacketType::Publish as u8 {
             return Err(DecodeError::ReservedType);
         }
-        Self::decode_body(first_byte, body, version, side)
+        Self::decode_body::<false>(first_byte, body, version, side)
     }
 
     /// Like [`Self::decode`] for a PUBLISH whose payload may be missing. Ignores the Remaining Length.
@@ -89,11 +89,11 @@ impl<'a> Publish<'a> {
         }
         let (_, length) = varint::decode(rest)?.ok_or(DecodeError::Truncated)?;
         let body = rest.get(length as usize..).ok_or(DecodeError::Truncated)?;
-        Self::decode_body(first_byte, body, version, side)
+        Self::decode_body::<false>(first_byte, body, version, side)
     }
 
     #[inline]
-    pub(crate) fn decode_body(
+    pub(crate) fn decode_body<const LENIENT: bool>(
         first_byte: u8,
         body: &'a [u8],
         version: Version,
@@ -104,17 +104,17 @@ impl<'a> Publish<'a> {
         let mut dup = first_byte & DUP != 0;
         if dup && qos == Qos::AtMostOnce {
             // [v5 3.3.1-2] [v311 3.3.1-2]; 3.1 gives the flag no meaning with QoS 0.
-            if version != Version::V31 {
+            if !LENIENT && version != Version::V31 {
                 return Err(DecodeError::DupWithQos0);
             }
             dup = false;
         }
         let mut reader = Reader::new(body);
-        let topic = topic(&mut reader)?;
+        let topic = topic::<LENIENT>(&mut reader)?;
         let packet_id = if qos == Qos::AtMostOnce {
             None
         } else {
-            Some(reader.packet_id()?)
+            Some(reader.chosen_id::<LENIENT>()?)
         };
         let section = match version {
             Version::V31 | Version::V311 => &[],
@@ -167,12 +167,19 @@ pub(crate) fn first_byte(qos: Qos, dup: bool, retain: bool) -> u8 {
 
 /// Reads a topic name; `None` if it is empty.
 #[inline]
-pub(crate) fn topic<'a>(reader: &mut Reader<'a>) -> Result<Option<TopicRef<'a>>, DecodeError> {
+pub(crate) fn topic<'a, const LENIENT: bool>(
+    reader: &mut Reader<'a>,
+) -> Result<Option<TopicRef<'a>>, DecodeError> {
     let bytes = reader.binary()?;
     if bytes.is_empty() {
         return Ok(None);
     }
-    TopicRef::from_bytes(bytes).map(Some).map_err(topic_error)
+    let topic = if LENIENT {
+        TopicRef::from_bytes_lenient(bytes)
+    } else {
+        TopicRef::from_bytes(bytes)
+    };
+    topic.map(Some).map_err(topic_error)
 }
 
 fn topic_error(error: TopicError) -> DecodeError {

@@ -1,6 +1,6 @@
 //! Reading the fields of a packet, in order.
 
-use wire_message::check_text;
+use wire_message::{check_lenient_text, check_text};
 
 use crate::{DecodeError, PacketId, varint, varint_size};
 
@@ -88,6 +88,30 @@ impl<'a> Reader<'a> {
     #[inline]
     pub(crate) fn text(&mut self) -> Result<&'a str, DecodeError> {
         Ok(check_text(self.binary()?)?)
+    }
+
+    /// A client ID, user name or filter.
+    #[inline]
+    pub(crate) fn name<const LENIENT: bool>(&mut self) -> Result<&'a str, DecodeError> {
+        if LENIENT {
+            return Ok(check_lenient_text(self.binary()?)?);
+        }
+        self.text()
+    }
+
+    /// A string that has been checked before.
+    #[inline]
+    pub(crate) fn checked_text(&mut self) -> Option<&'a str> {
+        str::from_utf8(self.binary().ok()?).ok()
+    }
+
+    /// A packet ID that the sender has chosen.
+    #[inline]
+    pub(crate) fn chosen_id<const LENIENT: bool>(&mut self) -> Result<PacketId, DecodeError> {
+        if LENIENT {
+            return Ok(PacketId::new(self.u16()?).unwrap_or(PacketId::ZERO_SUBSTITUTE));
+        }
+        self.packet_id()
     }
 
     #[inline]

@@ -39,9 +39,12 @@ pub struct SubscribeProperties<'a> {
 }
 
 impl<'a> Subscribe<'a> {
-    pub(crate) fn decode(body: &'a [u8], version: Version) -> Result<Self, DecodeError> {
+    pub(crate) fn decode<const LENIENT: bool>(
+        body: &'a [u8],
+        version: Version,
+    ) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(body);
-        let packet_id = reader.packet_id()?;
+        let packet_id = reader.chosen_id::<LENIENT>()?;
         let properties = if version == Version::V5 {
             SubscribeProperties::decode(reader.section()?)?
         } else {
@@ -50,7 +53,7 @@ impl<'a> Subscribe<'a> {
         Ok(Self {
             packet_id,
             properties,
-            requests: FilterRequests::decode(reader.rest(), version)?,
+            requests: FilterRequests::decode::<LENIENT>(reader.rest(), version)?,
         })
     }
 

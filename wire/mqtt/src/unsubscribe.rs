@@ -2,8 +2,6 @@
 
 use core::fmt;
 
-use wire_message::check_text;
-
 use crate::encode::Body;
 use crate::property::{Scope, decode};
 use crate::reader::Reader;
@@ -26,9 +24,12 @@ pub struct Unsubscribe<'a> {
 }
 
 impl<'a> Unsubscribe<'a> {
-    pub(crate) fn decode(body: &'a [u8], version: Version) -> Result<Self, DecodeError> {
+    pub(crate) fn decode<const LENIENT: bool>(
+        body: &'a [u8],
+        version: Version,
+    ) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(body);
-        let packet_id = reader.packet_id()?;
+        let packet_id = reader.chosen_id::<LENIENT>()?;
         let user_properties = if version == Version::V5 {
             let section = reader.section()?;
             decode(section, Scope::UNSUBSCRIBE, |_, _| Ok(()))?;
@@ -39,7 +40,7 @@ impl<'a> Unsubscribe<'a> {
         Ok(Self {
             packet_id,
             user_properties,
-            filters: Filters::decode(reader.rest())?,
+            filters: Filters::decode::<LENIENT>(reader.rest())?,
         })
     }
 
@@ -81,13 +82,13 @@ impl<'a> Filters<'a> {
         Self(Source::Values(filters))
     }
 
-    fn decode(entries: &'a [u8]) -> Result<Self, DecodeError> {
+    fn decode<const LENIENT: bool>(entries: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(entries);
         if reader.is_empty() {
             return Err(DecodeError::ListEmpty);
         }
         while !reader.is_empty() {
-            check_text(reader.binary()?)?;
+            reader.name::<LENIENT>()?;
         }
         Ok(Self(Source::Encoded(entries)))
     }
@@ -139,7 +140,7 @@ impl<'a> Iterator for FiltersIter<'a> {
         match &mut self.0 {
             Source::Encoded(entries) => {
                 let mut reader = Reader::new(entries);
-                let filter = reader.text().ok()?;
+                let filter = reader.checked_text()?;
                 *entries = reader.rest();
                 Some(filter)
             }

@@ -6,6 +6,7 @@ mod connect;
 mod golden;
 mod header;
 mod invariants;
+mod lenient;
 mod lists;
 mod malformed;
 mod old;

@@ -51,7 +51,7 @@ pub struct WillProperties<'a> {
 }
 
 impl<'a> Will<'a> {
-    pub(super) fn decode(
+    pub(super) fn decode<const LENIENT: bool>(
         reader: &mut Reader<'a>,
         version: Version,
         qos: Qos,
@@ -63,7 +63,7 @@ impl<'a> Will<'a> {
             WillProperties::default()
         };
         Ok(Self {
-            topic: topic(reader)?.ok_or(DecodeError::TopicEmpty)?,
+            topic: topic::<LENIENT>(reader)?.ok_or(DecodeError::TopicEmpty)?,
             payload: reader.binary()?,
             qos,
             retain,

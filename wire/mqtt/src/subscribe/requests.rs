@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use wire_message::{Qos, check_text};
+use wire_message::Qos;
 
 use crate::reader::Reader;
 use crate::sink::Sink;
@@ -81,13 +81,22 @@ impl<'a> FilterRequests<'a> {
         Self(Source::Values(requests))
     }
 
-    pub(super) fn decode(entries: &'a [u8], version: Version) -> Result<Self, DecodeError> {
+    pub(super) fn decode<const LENIENT: bool>(
+        entries: &'a [u8],
+        version: Version,
+    ) -> Result<Self, DecodeError> {
+        // 3.1 ignores the options that 3.1.1 reserves.
+        let version = if LENIENT && version == Version::V311 {
+            Version::V31
+        } else {
+            version
+        };
         let mut reader = Reader::new(entries);
         if reader.is_empty() {
             return Err(DecodeError::ListEmpty);
         }
         while !reader.is_empty() {
-            check_text(reader.binary()?)?;
+            reader.name::<LENIENT>()?;
             options(reader.u8()?, version)?;
         }
         Ok(Self(Source::Encoded(entries, version)))
@@ -169,7 +178,7 @@ impl<'a> Iterator for FilterRequestsIter<'a> {
         match &mut self.0 {
             Source::Encoded(entries, version) => {
                 let mut reader = Reader::new(entries);
-                let filter = reader.text().ok()?;
+                let filter = reader.checked_text()?;
                 let (qos, no_local, retain_as_published, retain_handling) =
                     options(reader.u8().ok()?, *version).ok()?;
                 *entries = reader.rest();
