@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use jiff::Timestamp;
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
 
+use super::metrics::emqx;
 use super::status::duration;
 use crate::shards::Snapshot;
 
@@ -69,6 +70,27 @@ pub fn heartbeat(snapshot: &Snapshot) -> Vec<SysMessage> {
         SysMessage::new(topic("uptime"), duration(snapshot.uptime())),
         SysMessage::new(topic("datetime"), rfc3339(snapshot.now)),
     ]
+}
+
+/// Like [`heartbeat`], with the uptime in milliseconds, as in EMQX.
+pub(crate) fn emqx_heartbeat(snapshot: &Snapshot) -> Vec<SysMessage> {
+    let topic = |name: &str| format!("$SYS/brokers/{}/{name}", snapshot.node.name);
+    vec![
+        SysMessage::new(topic("uptime"), snapshot.uptime().as_millis().to_string()),
+        SysMessage::new(topic("datetime"), rfc3339(snapshot.now)),
+    ]
+}
+
+/// Like [`metrics`], with the further names that EMQX has for some statistics.
+pub(crate) fn emqx_metrics(snapshot: &Snapshot) -> Vec<SysMessage> {
+    let (mut messages, node) = (metrics(snapshot), &snapshot.node.name);
+    for (name, _, value) in snapshot.gauges().iter().chain(snapshot.peaks.highest()) {
+        messages.extend(emqx::names(name).skip(1).map(|alias| {
+            let topic = format!("$SYS/brokers/{node}/stats/{}", alias.replace('.', "/"));
+            SysMessage::new(topic, value.to_string())
+        }));
+    }
+    messages
 }
 
 /// Nodes, version, description, statistics and metrics: every `sys_msg_interval`.

@@ -1,5 +1,7 @@
 //! Client and session events. Each is one [`Event`], which goes to the rules and below `$SYS`.
 
+mod emqx;
+
 use core::fmt::Write as _;
 use core::net::SocketAddr;
 use std::sync::Arc;
@@ -22,6 +24,13 @@ use crate::settings::ShardInfo;
 
 /// A message about a client below `$SYS`: the last level of its topic, and the fields that are particular to it.
 type Notice = (&'static str, String);
+
+/// When an event happens, and whether it is formatted as in EMQX.
+#[derive(Clone, Copy)]
+struct Format {
+    now_ms: u64,
+    is_emqx: bool,
+}
 
 /// Raises client and session events, and queues `$SYS` messages.
 pub(crate) struct EventHandler<'a> {
@@ -53,7 +62,7 @@ impl EventHandler<'_> {
         else {
             return;
         };
-        let (now_s, clients) = (self.unix_s(), &mut *self.clients);
+        let (format, clients) = (self.format(), &mut *self.clients);
         let proxy_address = clients.cluster.proxy_address(connection);
         let connection = clients.connections.get(connection);
         let Some((connection, session)) = connection.zip(clients.sessions.get(key)) else {
@@ -74,7 +83,7 @@ impl EventHandler<'_> {
             let journal = clients.store.journal();
             clients.rules.raise(&event, client.id, journal, clients.now);
         }
-        let notice = to_system.then(|| notice(&event, now_s)).flatten();
+        let notice = to_system.then(|| notice(&event, format)).flatten();
         self.notify(key, notice);
     }
 
@@ -92,12 +101,13 @@ impl EventHandler<'_> {
         else {
             return;
         };
-        let (now_s, clients) = (self.unix_s(), &mut *self.clients);
+        let (format, clients) = (self.format(), &mut *self.clients);
         let Some(session) = clients.sessions.get(key) else {
             return;
         };
         let view = EventClient::new(session, Some(connection));
         let client = view.client();
+        let reason = clients.reason_in_event(connection, reason);
         let connection = &clients.event_connection(&client, connection, proxy_address);
         let event = Event::Disconnected {
             connection,
@@ -108,7 +118,7 @@ impl EventHandler<'_> {
             let journal = clients.store.journal();
             clients.rules.raise(&event, client.id, journal, clients.now);
         }
-        let notice = to_system.then(|| notice(&event, now_s)).flatten();
+        let notice = to_system.then(|| notice(&event, format)).flatten();
         self.notify(key, notice);
     }
 
@@ -124,7 +134,7 @@ impl EventHandler<'_> {
         else {
             return;
         };
-        let (now_s, clients) = (self.unix_s(), &mut *self.clients);
+        let (format, clients) = (self.format(), &mut *self.clients);
         let client = Client {
             id: stored.client.as_str(),
             username: record.username.as_deref(),
@@ -154,7 +164,7 @@ impl EventHandler<'_> {
                 .rules
                 .raise(&event, client.id, clients.store.journal(), clients.now);
         }
-        self.notify(key, to_system.then(|| notice(&event, now_s)).flatten());
+        self.notify(key, to_system.then(|| notice(&event, format)).flatten());
     }
 
     /// Publishes the `$SYS` event for a change of a client's address.
@@ -200,7 +210,7 @@ impl EventHandler<'_> {
                 qos: subscription.qos,
                 properties: Some(&properties),
             };
-            self.notify_session(key, event, targets);
+            self.notify_session(key, event, Some(subscription), targets);
         }
     }
 
@@ -219,7 +229,7 @@ impl EventHandler<'_> {
                 qos,
                 properties,
             };
-            self.notify_session(key, event, targets);
+            self.notify_session(key, event, None, targets);
         }
     }
 
@@ -228,9 +238,10 @@ impl EventHandler<'_> {
         &mut self,
         key: SessionKey,
         event: Event<'_>,
+        begun: Option<Subscription>,
         (to_rules, to_system): (bool, bool),
     ) {
-        let (now_s, clients) = (self.unix_s(), &mut *self.clients);
+        let (format, clients) = (self.format(), &mut *self.clients);
         if to_rules && let Some(session) = clients.sessions.get(key) {
             let view = EventClient::of_session(session, &clients.connections);
             let (own, mut event) = (view.client(), event);
@@ -242,7 +253,12 @@ impl EventHandler<'_> {
             let journal = clients.store.journal();
             clients.rules.raise(&event, own.id, journal, clients.now);
         }
-        self.notify(key, to_system.then(|| notice(&event, now_s)).flatten());
+        let mut notice = to_system.then(|| notice(&event, format)).flatten();
+        if let Some((_, fields)) = notice.as_mut().filter(|_| format.is_emqx) {
+            let username = clients.sessions.get(key).and_then(|it| it.username());
+            emqx::extend_subscription(fields, username, begun);
+        }
+        self.notify(key, notice);
     }
 
     /// Whether `$SYS` has subscribers. Usually it has none, and each event would cost a route
@@ -268,7 +284,12 @@ impl EventHandler<'_> {
         let topic = format!("$SYS/brokers/{node}/clients/{client}/{event}");
         let mut payload = String::from("{\"clientid\":");
         push_json(&mut payload, client);
-        let _ = write!(payload, ",{fields},\"ts\":{}}}", self.unix_s() * 1000);
+        let Format { now_ms, is_emqx } = self.format();
+        let _ = if is_emqx {
+            write!(payload, ",{fields},\"protocol\":\"mqtt\",\"ts\":{now_ms}}}")
+        } else {
+            write!(payload, ",{fields},\"ts\":{}}}", now_ms / 1000 * 1000)
+        };
         let Ok(topic) = TopicRef::new(&topic) else {
             return;
         };
@@ -276,8 +297,11 @@ impl EventHandler<'_> {
         self.publish(Arc::new(message));
     }
 
-    const fn unix_s(&self) -> u64 {
-        self.info.clock.at(self.clients.now).0 / 1000
+    fn format(&self) -> Format {
+        Format {
+            now_ms: self.info.clock.at(self.clients.now).0,
+            is_emqx: self.clients.settings.emqx_compatibility,
+        }
     }
 
     /// Queues an internal publish, or drops and counts it if the queue is full.
@@ -299,7 +323,13 @@ impl EventHandler<'_> {
     clippy::wildcard_enum_match_arm,
     reason = "the others are for rules only"
 )]
-fn notice(event: &Event<'_>, now_s: u64) -> Option<Notice> {
+fn notice(event: &Event<'_>, format: Format) -> Option<Notice> {
+    if format.is_emqx
+        && let Some(notice) = emqx::connection_notice(event, format.now_ms)
+    {
+        return Some(notice);
+    }
+    let now_s = format.now_ms / 1000;
     let topic_field = |topic| {
         let mut fields = String::from("\"topic\":");
         push_json(&mut fields, topic);

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use axum::Json;
 use axum::http::header;
 use axum::response::IntoResponse;
+use axum::{Extension, Json};
 use broker_control::{BrokerHandle, metrics as exposition};
+use broker_integration::Integration;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -105,6 +106,15 @@ pub(crate) async fn prometheus(broker: BrokerHandle) -> impl IntoResponse {
 pub(crate) async fn prometheus_auth(broker: BrokerHandle) -> impl IntoResponse {
     let kind = [(header::CONTENT_TYPE, exposition::CONTENT_TYPE)];
     (kind, exposition::text(&broker.scrape_access().await))
+}
+
+/// The metrics of rules, actions and connectors for Prometheus, under EMQX's names
+#[utoipa::path(get, path = "/prometheus/data_integration", tag = "Figures", responses((status = 200, body = String, content_type = "text/plain")))]
+pub(crate) async fn prometheus_data_integration(
+    Extension(integration): Extension<Integration>,
+) -> impl IntoResponse {
+    let kind = [(header::CONTENT_TYPE, exposition::CONTENT_TYPE)];
+    (kind, exposition::text(&integration.emqx_metrics()))
 }
 
 /// Download a dashboard to import into Grafana

@@ -38,12 +38,19 @@ impl BrokerHandle {
         config.iter().any(|it| it.path == path && it.text == value)
     }
 
-    /// All metrics, also under EMQX's names if `prometheus.emqx_names` is set.
+    /// Whether `broker.emqx_compatibility` is set.
+    #[must_use]
+    pub fn is_emqx_compatible(&self) -> bool {
+        self.is_set_to("broker.emqx_compatibility", "true")
+    }
+
+    /// All metrics, also under EMQX's names if the configuration asks for them.
     pub async fn scrape(&self) -> Vec<Family> {
         let mut all = self.metrics().await;
-        if self.is_set_to("prometheus.emqx_names", "true") {
+        if self.is_emqx_compatible() || self.is_set_to("prometheus.emqx_names", "true") {
             let snapshot = self.snapshot().await;
             all.extend(emqx::of_node(&snapshot, self.cluster().as_ref()));
+            all.extend(emqx::of_certificates(self.0.alarms.certificates()));
         }
         all
     }

@@ -1,23 +1,62 @@
 //! Metrics under the names that EMQX gives them, for dashboards and alerts that were written for it.
 
+use std::time::UNIX_EPOCH;
+
 use broker_access::Purpose;
 
 use super::family::Families;
 use super::{Family, Kind};
 use crate::access::Provider;
 use crate::cluster::{ClusterView, MemberState};
+use crate::monitoring::alarms::Expiry;
 use crate::process;
 use crate::shards::Snapshot;
+
+/// Skein's counters and gauges for which EMQX has a further name.
+const ALIASES: [(&str, &str); 8] = [
+    ("authentication.success.anonymous", "client.auth.anonymous"),
+    ("connections.count", "channels.count"),
+    ("connections.max", "channels.max"),
+    ("packets.connect.received", "packets.connect"),
+    ("subscriptions.count", "suboptions.count"),
+    ("subscriptions.count", "subscribers.count"),
+    ("subscriptions.max", "suboptions.max"),
+    ("subscriptions.max", "subscribers.max"),
+];
+
+/// The dotted name of a counter or gauge, and its other names in EMQX.
+pub(crate) fn names(dotted: &str) -> impl Iterator<Item = &str> {
+    let aliases = ALIASES.iter().filter(move |(own, _)| *own == dotted);
+    core::iter::once(dotted).chain(aliases.map(|(_, alias)| *alias))
+}
+
+/// When the first certificate of each listener expires.
+pub(crate) fn of_certificates(mut expiries: Vec<Expiry>) -> Vec<Family> {
+    expiries.retain(|it| !it.is_crl);
+    expiries.sort_by_key(|it| (it.listener.clone(), it.validity.end));
+    expiries.dedup_by_key(|it| it.listener.clone());
+    let mut all = Families::default();
+    let help = "When a listener's certificate expires, in Unix seconds";
+    all.family("emqx_cert_expiry_at", Kind::Gauge, help);
+    for expiry in expiries {
+        let at = expiry.validity.end;
+        if let Some((kind, name)) = expiry.listener.split_once(':') {
+            let seconds = at.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+            all.sample(&[("listener_type", kind), ("listener_name", name)], seconds);
+        }
+    }
+    all.0
+}
 
 /// The counters and gauges of a node.
 pub(crate) fn of_node(snapshot: &Snapshot, cluster: Option<&ClusterView>) -> Vec<Family> {
     let mut all = Families::default();
     let name = |dotted: &str| format!("emqx_{}", dotted.replace('.', "_"));
     for (dotted, help, value) in snapshot.counters().iter() {
-        all.single(&name(dotted), Kind::Counter, help, value);
+        names(dotted).for_each(|it| all.single(&name(it), Kind::Counter, help, value));
     }
     for (dotted, help, value) in snapshot.gauges().iter().chain(snapshot.peaks.highest()) {
-        all.single(&name(dotted), Kind::Gauge, help, value);
+        names(dotted).for_each(|it| all.single(&name(it), Kind::Gauge, help, value));
     }
     let members = cluster.iter().flat_map(|cluster| &cluster.members);
     let count = |state| members.clone().filter(|it| it.state == state).count() as u64;
