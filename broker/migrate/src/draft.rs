@@ -223,7 +223,7 @@ impl Draft {
         }
         self.differs(
             "sessions",
-            "they are not copied, so clients must subscribe again",
+            "they are not in the configuration: a client whose session `skein cutover` does not copy must subscribe again",
         );
         let notes = self.notes;
         Ok(Migration {

@@ -2,6 +2,7 @@
 
 mod access;
 mod backend;
+mod compatibility;
 mod early_bridge;
 pub(crate) mod expression;
 pub(crate) mod integration;
@@ -87,7 +88,7 @@ const MQTT: &[Row] = &[
       mqueue_store_qos0", Try),
     ("keepalive_backoff", TryMove("keepalive_multiplier", doubled)),
     ("use_username_as_clientid clientid_override", Off("Skein does not derive the client ID from the user name or an expression")),
-    ("strict_mode", Drop("Skein always validates packets")),
+    ("strict_mode", Drop("`broker.emqx_compatibility` decides, for all zones")),
     ("shared_subscription_strategy", Drop("Skein has one strategy for all zones")),
     ("keepalive_check_interval shared_subscription_initial_sticky_pick", MISSING),
 ];
@@ -122,9 +123,7 @@ pub fn from_emqx(input: &EmqxInput<'_>) -> Result<Migration, MigrationError> {
     operating::cluster(&mut root, input.cluster_key, &mut draft);
     integration::translate(&mut root, &mut draft);
     extensions(&mut root, &mut draft);
-    if root.has("prometheus") {
-        draft.set("prometheus.emqx_names", true, "prometheus");
-    }
+    compatibility::translate(&root, &mut draft);
     apply(ROOT, &root, "", &mut draft);
     draft.finish("EMQX")
 }
@@ -138,17 +137,15 @@ fn protocol(root: &mut Section, draft: &mut Draft) {
         draft.put(key.into(), strategy, &from, true);
     }
     mqtt.set_default("max_inflight", 32);
+    compatibility::strict_mode(&mut mqtt, draft);
     apply(MQTT, &mqtt, "mqtt", draft);
     for (name, mut zone) in zones.take_sections() {
         let to = format!("zones.{name}");
         // A listener may name a zone of which nothing else is left.
         draft.set(&to, json!({}), &to);
-        apply(
-            MQTT,
-            &zone.take_section("mqtt"),
-            &format!("{to}.mqtt"),
-            draft,
-        );
+        let mut mqtt = zone.take_section("mqtt");
+        compatibility::strict_mode(&mut mqtt, draft);
+        apply(MQTT, &mqtt, &format!("{to}.mqtt"), draft);
         apply(ZONE, &zone, &to, draft);
     }
     refuse_rest(&zones, draft);

@@ -150,12 +150,12 @@ fn tls_keeps_its_restrictions() {
         psk_authentication { enable = true, init_file = "/keys" }"#;
     let folder = Folder::with(&[("etc/emqx.conf", text)]);
     folder.emqx(&[], None).unwrap().assert_has(&json!({
-        "listeners.ssl.default.ssl_options": {"verify": "verify_peer", "fail_if_no_peer_cert": false,
+        "listeners.ssl.default.ssl_options": {"alpn_protocols": ["*"], "verify": "verify_peer", "fail_if_no_peer_cert": false,
             "certfile": folder.name("etc/a.pem"), "keyfile": folder.name("etc/a.key"), "password_file": folder.name("etc/pw"),
             "cacertfile": folder.name("etc/certs/cacert.pem"), "versions": ["tlsv1.2"], "ciphers": ["ECDHE-RSA-AES256-GCM-SHA384", "AES128-SHA"]},
         "listeners.ssl.default.peer_cert_as_username": "cn",
         "listeners.tcp.default.peer_cert_as_username": null,
-        "listeners.ssl.keys.ssl_options": {"psk_file": "/keys", "psk_format": "text"},
+        "listeners.ssl.keys.ssl_options": {"alpn_protocols": ["*"], "psk_file": "/keys", "psk_format": "text"},
     }));
 }
 
@@ -557,4 +557,30 @@ fn caches_and_backend_failures_are_explained() {
         "dropped: authentication_settings.ignore_backend_failures: clients are refused",
         "dropped: authentication_settings.node_cache: every login",
     ]);
+}
+
+#[test]
+fn what_weakens_security_is_printed_and_not_set() {
+    let jwt = |secret: &str| format!("authentication = [{{mechanism = jwt, secret = {secret}}}]\n");
+    let result = emqx(&jwt("short"));
+    result.assert_has(&json!({"broker.emqx_compatibility": true, "listeners.ssl.default.ssl_options.alpn_protocols": ["*"]}));
+    let settled = emqx(&(jwt(&"x".repeat(32)) + "prometheus.enable_basic_auth = true"));
+    for key in ["allow_short_secret = true", "enable_basic_auth = false"] {
+        assert!(result.notes.contains(key) && !result.text.contains(key));
+        assert!(!settled.notes.contains(key));
+    }
+    result.assert_notes(&["differs: authentication: a token or a login by client ID"]);
+    assert!(!emqx(USERS).notes.contains("verify_claims"));
+}
+
+#[test]
+fn a_webhook_with_raw_payloads_gets_a_warning() {
+    for (columns, warns) in [("*", true), ("qos, payload", true), ("payload.a", false)] {
+        let result = emqx(&format!(
+            r#"connectors.http.c.url = "http://a"
+               actions.http.a.connector = c
+               rule_engine.rules.r {{ sql = "SELECT {columns} FROM \"t\"", actions = ["http:a"] }}"#
+        ));
+        assert_eq!(result.notes.contains("base64_encode"), warns, "{columns}");
+    }
 }

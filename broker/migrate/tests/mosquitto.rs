@@ -75,9 +75,9 @@ fn tls_options_belong_to_the_listener_above_them() {
     result.assert_has(&json!({
         "listeners.tcp.default.enable": false,
         "listeners.ssl.default.peer_cert_as_username": "cn",
-        "listeners.ssl.default.ssl_options": {"certfile": "/c", "keyfile": "/k", "cacertfile": "/ca", "crlfiles": ["/crl"],
+        "listeners.ssl.default.ssl_options": {"alpn_protocols": ["*"], "certfile": "/c", "keyfile": "/k", "cacertfile": "/ca", "crlfiles": ["/crl"],
             "verify": "verify_peer", "versions": ["tlsv1.3"], "ciphers": ["TLS_AES_256_GCM_SHA384", "ECDHE-RSA-AES256-GCM-SHA384"]},
-        "listeners.ssl.listener2.ssl_options": {"psk_file": "/keys"},
+        "listeners.ssl.listener2.ssl_options": {"alpn_protocols": ["*"], "psk_file": "/keys"},
         "listeners.wss.default.ssl_options": {"certfile": "/c", "keyfile": "/k"},
     }));
     assert!(!result.notes.contains("psk_file"), "{}", result.notes);
@@ -257,4 +257,13 @@ fn implicit_addresses_and_client_ids_are_noted() {
 fn a_password_beside_a_certificate_is_noted() {
     mosquitto("password_file /p\nlistener 1\ncertfile /c\nkeyfile /k\ncafile /ca\nrequire_certificate true\nuse_identity_as_username true")
         .assert_notes(&["differs: listeners.ssl.default: a password"]);
+}
+
+#[test]
+fn alpn_is_sent_by_a_bridge_and_ignored_by_a_listener() {
+    let text = "listener 1\ncertfile c\nkeyfile k\nconnection c\naddress a:443\nbridge_cafile ca\nbridge_alpn x";
+    mosquitto(text).assert_has(&json!({
+        "connectors.mqtt.c.alpn_protocols": ["x"],
+        "listeners.ssl.default.ssl_options.alpn_protocols": ["*"],
+    }));
 }

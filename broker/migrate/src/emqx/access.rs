@@ -34,7 +34,11 @@ allow all
 ";
 
 const UNAUTHENTICATED_DENY: &str = "denies a user name, but some listener does not authenticate names, and Skein \
-    would not apply the rule there. Configure authentication, or deny by client ID or address";
+    would not apply the rule there. Authenticate names (for JWT, with `verify_claims`), or deny by client ID or address";
+
+const UNVERIFIED_NAMES: &str = "a token or a login by client ID does not prove the user name, so ACL rules for a user or with \
+    `${username}` allow such clients nothing. Add `verify_claims { sub = \"${username}\" }` to a JWT authenticator, with the \
+    claim that holds the name, or use `${clientid}` in the rules";
 
 const FILTERED: &str = "a wider subscription does not receive the topics that a rule denies. It is refused if it is \
     shared, if a backend comes before the rule that allows it, or with an authorization hook";
@@ -205,10 +209,15 @@ fn check(listener: &ListenerAuth, chain: &[Value], draft: &mut Draft) -> bool {
         Some("cinfo") => !text(&entry["checks"]).contains("\"allow\""),
         _ => entry["user_id_type"] != "clientid",
     };
-    listener
+    let is_verified = listener
         .certificate_names
         .contains(&"peer_cert_as_username")
-        || (authenticates && chain.iter().all(verifies_username))
+        || (authenticates && chain.iter().all(verifies_username));
+    if authenticates && !is_verified && !draft.notes.iter().any(|it| it.message == UNVERIFIED_NAMES)
+    {
+        draft.differs("authentication", UNVERIFIED_NAMES);
+    }
+    is_verified
 }
 
 /// Translates an ACL source of type `file` into one with inline rules.

@@ -37,6 +37,7 @@ pub(super) fn translate(
     conditions(&mut entry, draft);
     match kind.rsplit(':').next() {
         Some("built_in_database") => built_in(kind, &mut entry, draft),
+        Some("jwt") => short_secret(&entry, draft),
         Some("ldap") => ldap(kind, &mut entry),
         Some("mongodb") => mongodb(&mut entry, draft),
         Some("http") if kind == "password_based:http" => {
@@ -131,6 +132,22 @@ fn built_in(kind: &str, entry: &mut Section, draft: &mut Draft) {
     let has_users = |text: String| text.contains('{') || wire_text::lines(&text).count() > 1;
     if !file.is_ok_and(has_users) {
         draft.drop_keys(entry, "bootstrap_file", "it can't be read, or has no users");
+    }
+}
+
+/// Names the setting that accepts a short JWT secret. It weakens security, so the operator must add it.
+fn short_secret(entry: &Section, draft: &mut Draft) {
+    let file = read(Path::new(&text(entry.get("secret_file"))));
+    let secret = file.map_or_else(|_| text(entry.get("secret")), |it| it.trim_end().to_owned());
+    let bytes = if flag(entry.get("secret_base64_encoded")) == Some(true) {
+        secret.trim_end_matches('=').len() * 3 / 4
+    } else {
+        secret.len()
+    };
+    if (1..32).contains(&bytes) {
+        let how = "it is shorter than 32 bytes and may be guessed from one token, so Skein does not start. To keep the \
+            issued tokens valid, add the line `allow_short_secret = true` to this authenticator";
+        draft.differs(&entry.key("secret"), how);
     }
 }
 

@@ -15,7 +15,7 @@ use crate::table::{MISSING, NO_SETTING, Row, TUNING, apply};
 #[rustfmt::skip]
 pub(super) const TLS: &[Row] = &[
     ("certfile keyfile cacertfile verify fail_if_no_peer_cert depth enable_crl_check versions ciphers \
-      password_file ocsp_responder psk_file psk_format session_tickets", Keep),
+      password_file ocsp_responder psk_file psk_format session_tickets alpn_protocols", Keep),
     ("partial_chain verify_peer_ext_key_usage", Off("Skein can't check client certificates in this way")),
     ("client_renegotiation secure_renegotiate", Drop("Skein never renegotiates")),
     ("gc_after_handshake hibernate_after", TUNING),
@@ -103,6 +103,10 @@ pub(super) fn translate(
         draft.drop_keys(&mut tls, "ciphers versions", why);
     }
     protocol(&mut tls, kind, draft);
+    if kind == "ssl" {
+        // EMQX ignores what a client offers there.
+        tls.insert("alpn_protocols", vec!["*"]);
+    }
     let mut ocsp = tls.take_section("ocsp");
     if ocsp.take_flag("enable_ocsp_stapling") == Some(true) {
         let responder = ocsp.take_text("responder_url");

@@ -14,7 +14,7 @@ const BRIDGE: &[Row] = &[
     ("bridge_require_ocsp", Off("Skein's bridges do not check OCSP responses")),
     ("bridge_capath", Off("put the CA certificates into one file, and name it in `bridge_cafile`")),
     ("bridge_insecure", Lose("Skein always checks the host name: see `ssl.server_name_indication`")),
-    ("bridge_alpn", Lose("Skein's bridges send no ALPN over TCP: use a port of the remote broker that needs none")),
+    ("bridge_alpn", Drop("the bridge has no TLS")),
     ("bridge_bind_address bridge_tls_version", Drop("Skein's bridges do not have this setting")),
     ("notification_topic notifications notifications_local_only", Lose("set the connector's `will`; Skein also raises an alarm while a bridge is down")),
     ("local_cleansession local_clientid local_password local_username", Drop("a bridge is not a local client in Skein")),
@@ -172,6 +172,9 @@ fn connector(bridge: &mut Section, draft: &mut Draft) -> Fields {
     let ssl = tls(bridge);
     if ssl.has("enable") {
         to.insert("ssl", ssl.fields);
+        if let Some(protocol) = bridge.take_text("bridge_alpn") {
+            to.insert("alpn_protocols", vec![protocol]);
+        }
     }
     for (option, name) in [
         ("remote_clientid", "clientid"),

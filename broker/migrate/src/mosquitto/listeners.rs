@@ -201,6 +201,10 @@ fn tls(listener: &mut Section, security: &mut Section, key: &str, draft: &mut Dr
     complete_chain(listener, "cafile", draft);
     let has_psk = listener.take("psk_hint").is_some();
     let is_secure = has_psk || listener.has("certfile") || listener.has("keyfile");
+    if is_secure && key.starts_with("listeners.ssl.") {
+        // Mosquitto ignores what a client offers.
+        set(draft, "alpn_protocols", vec!["*"].into());
+    }
     let verifies = listener.take_flag("require_certificate") == Some(true);
     if verifies && !is_secure {
         draft.error(
