@@ -15,7 +15,7 @@ use core::cell::RefCell;
 
 use axum::RequestExt as _;
 use axum::body::{Body, to_bytes};
-use axum::extract::{MatchedPath, RawPathParams, Request};
+use axum::extract::{DefaultBodyLimit, MatchedPath, RawPathParams, Request};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -29,7 +29,7 @@ pub(crate) use self::call::caller;
 use self::call::{Call, Query, RESPONSE_BYTES_MAX, Target};
 use self::routing::FanOut;
 use crate::auth::Caller;
-use crate::request::{BASE, Problem};
+use crate::request::{BASE, IMPORT_BYTES_MAX, Problem};
 
 /// The header that lists the nodes that failed, as JSON.
 const FAILED_NODES: &str = "skein-failed-nodes";
@@ -143,6 +143,10 @@ async fn route(
     if let Some(name) = node {
         let target = named(&name).ok_or_else(|| Problem::not_found("no node has this name"))?;
         return target.forward(&broker, request, next).await;
+    }
+    if path == "/clients/{clientid}/session" {
+        // The body is buffered here, before the route's own limit applies.
+        DefaultBodyLimit::max(IMPORT_BYTES_MAX).apply(&mut request);
     }
     let call = Call::new(broker, targets, request, next).await?;
     Ok(match fan_out {

@@ -3,6 +3,7 @@
 pub(crate) mod error;
 mod extract;
 pub(crate) mod import_file;
+pub(crate) mod lenient;
 mod log_files;
 mod pagination;
 mod subjects;
@@ -10,10 +11,12 @@ pub(crate) mod time;
 
 pub use self::error::ErrorCode;
 pub(crate) use self::error::{Problem, run_blocking};
-pub(crate) use self::extract::{BASE, Body, Bulk, Parameters, PathParams, PatternBody, body_error};
+pub(crate) use self::extract::{
+    BASE, Body, Bulk, IMPORT_BYTES_MAX, Parameters, PathParams, PatternBody, body_error,
+};
 pub(crate) use self::log_files::{LogFiles, remove};
 pub(crate) use self::pagination::{
-    Cursor, NamesQuery, PageMeta, PageSpec, apply_on_owner, gather, gather_if, page_by_name,
-    page_of, search_by_name,
+    Cursor, NamesQuery, PageMeta, PageSpec, apply_on_owner, gather, gather_counted, gather_if,
+    page_by_name, page_of, search_by_name,
 };
 pub(crate) use self::subjects::{AuditNames, Audited, Subjects};

@@ -46,10 +46,7 @@ async fn each_client_is_on_exactly_one_page() {
     assert_eq!(by_page, names(&all));
     assert_eq!(by_cursor, by_page);
     let even = broker.get("/clients?username=even&limit=10").await;
-    assert_eq!(
-        (names(&even).len(), &even["meta"]["count"]),
-        (5, &Value::Null)
-    );
+    assert_eq!((names(&even).len(), &even["meta"]["count"]), (5, &json!(5)));
     for (query, count) in [
         ("like_clientid=c/&conn_state=connected&proto_ver=5", 10),
         ("ip_address=10.0.0.7&listener=tcp:default", 10),

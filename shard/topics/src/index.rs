@@ -245,6 +245,38 @@ impl Index {
         Some((id, Some(self.target(id))))
     }
 
+    /// Up to `limit` subscribers of `id`, in ascending order of sessions from `from` on.
+    #[must_use]
+    pub fn subscribers_from(
+        &self,
+        id: SubscriptionId,
+        from: SessionIndex,
+        limit: usize,
+    ) -> Vec<Subscriber> {
+        let Some(group) = id.group() else {
+            let local = self.filters.get(FilterId(id.0));
+            let next =
+                |it: &Subscriber| local.first_from(SessionIndex(it.session.0.checked_add(1)?));
+            return core::iter::successors(local.first_from(from), next)
+                .take(limit)
+                .collect();
+        };
+        let members = self
+            .group(group)
+            .members
+            .iter()
+            .filter(|it| it.session >= from);
+        let mut members: Vec<_> = members
+            .map(|it| Subscriber {
+                session: it.session,
+                subscription: it.subscription,
+            })
+            .collect();
+        members.sort_unstable_by_key(|it| it.session);
+        members.truncate(limit);
+        members
+    }
+
     /// Appends the filters that match the topic, in no order, each once.
     pub fn lookup(&self, key: TopicKey<'_>, matches: &mut Vec<FilterId>) {
         self.filters.lookup(key, matches);

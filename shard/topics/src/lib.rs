@@ -43,11 +43,16 @@ pub use filter_set::FilterSet;
 pub use filters::FilterId;
 pub use group::{Group, GroupId, Member};
 pub use index::{Entry, Index, Subscribed, SubscriptionId, Unsubscribed, group_hash};
-pub use interest::{Interest, InterestChange, Mark, Presence, ScanPosition, node_shard};
+pub use interest::{
+    Interest, InterestChange, LEADERLESS_GROUP, Leaderless, Mark, PLACEHOLDER_PREFIX, Presence,
+    ScanPosition, node_shard,
+};
 pub use pending::PendingRoute;
 pub use prefix_cache::PrefixCache;
 pub use query::RouteQuery;
-pub use retained::{Retained, RetainedCursor, RetainedFull, RetainedLimits};
+pub use retained::{
+    Branch, BranchQuery, Branches, Retained, RetainedCursor, RetainedFull, RetainedLimits,
+};
 pub use route::{GroupRoute, GroupRoutes, GroupShard, Route};
 pub use route_cache::{Current, Local, Lookup, Prefetch, RouteCache, RouteCacheLimits};
 pub use route_versions::{DepthSet, RouteVersions};

@@ -1,5 +1,6 @@
 //! The retained messages of the topics that a shard owns.
 
+mod branches;
 mod by_topic;
 mod expiring;
 mod seek;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 
 use wire_message::{FilterRef, Instant, Message, TopicRef};
 
+pub use self::branches::{Branch, BranchQuery, Branches};
 use self::by_topic::ByTopic;
 use self::expiring::Expiring;
 use self::seek::Next;

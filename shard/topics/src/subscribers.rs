@@ -94,6 +94,13 @@ impl Subscribers {
             .map(|stored| self.unpack(*stored))
     }
 
+    /// The first member at or after `session`.
+    pub(crate) fn first_from(&self, session: SessionIndex) -> Option<Subscriber> {
+        let (chunk, offset) = self.search(session);
+        let stored = self.chunks[chunk..].iter().flatten().nth(offset)?;
+        Some(self.unpack(*stored))
+    }
+
     /// The chunk and offset at which `session` is, or would be inserted.
     fn search(&self, session: SessionIndex) -> (usize, usize) {
         let behind = |chunk: &Vec<Stored>| chunk[0].session <= session.0;

@@ -25,6 +25,8 @@ pub(super) enum Merge {
     First,
     /// Objects of metrics are summed, and arrays with a row per node are concatenated.
     Metrics,
+    /// Plain numbers are summed.
+    Sum,
     /// The counts of an access preview are summed, and the first examples are kept.
     Preview,
     /// Samples with the same timestamp are summed.
@@ -73,6 +75,9 @@ impl Merge {
                 Self::First => {}
                 Self::Metrics if first.is_array() => append_rows(first, other),
                 Self::Metrics => add(first, other),
+                Self::Sum => {
+                    *first = json!(first.as_u64().unwrap_or(0) + other.as_u64().unwrap_or(0))
+                }
                 Self::Preview => merge_preview(first, other),
                 Self::History => {
                     merge_by_identity(first, other, &["time_stamp"], add);

@@ -21,6 +21,9 @@ const DOT_ESCAPE: char = '\u{ffff}';
 /// Maximum number of items in a [`Bulk`] body. A request with more is refused, and changes nothing.
 const BULK_ITEMS_MAX: usize = 10_000;
 
+/// Body size of a request that imports messages. A larger one is refused.
+pub(crate) const IMPORT_BYTES_MAX: usize = 64 << 20;
+
 /// The query parameters.
 pub(crate) struct Parameters<T>(pub(crate) T);
 

@@ -1,8 +1,10 @@
 //! `/clients`: listing, inspecting and kicking clients.
 
+pub(crate) mod import;
 pub(crate) mod messages;
 pub(crate) mod presence;
 mod query;
+mod queue_lengths;
 pub(crate) mod refusals;
 pub(crate) mod slow;
 mod stored;
@@ -17,11 +19,12 @@ use axum::Json;
 use axum::http::StatusCode;
 use broker_config::GatewayKind;
 use broker_control::BrokerHandle;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use shard_engine::{
     AdminQuery, AdminReply, ClientFilter, ClientView, ListPage, SubscriptionFilter, TlsSuite,
 };
+use store_model::UnixMillis;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::Schema;
 use utoipa::{PartialSchema, ToSchema};
@@ -30,7 +33,8 @@ use self::query::ClientsQuery;
 use self::subscriptions::Subscription;
 use super::cluster::nodes;
 use crate::request::{
-    Bulk, ErrorCode, PageMeta, PageSpec, PathParams, Problem, apply_on_owner, gather, time,
+    Audited, Body, Bulk, ErrorCode, PageMeta, PageSpec, PathParams, Problem, apply_on_owner,
+    gather, time,
 };
 
 /// A session and its client
@@ -42,6 +46,12 @@ pub(crate) struct Client {
     username: Option<Box<str>>,
     node: String,
     connected: bool,
+    /// When the current or last connection began; missing if this node has no record of it
+    #[serde(skip_serializing_if = "Option::is_none")]
+    connected_at: Option<String>,
+    /// IP address of that connection
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ip_address: Option<String>,
     #[serde(flatten)]
     connection: Option<Connection>,
     /// Missing while the client is connected
@@ -56,6 +66,9 @@ pub(crate) struct Client {
     expiry_interval: u32,
     /// Whether the session is persisted
     durable: bool,
+    /// Present if the session was imported from another broker, and no client has resumed it
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    imported: bool,
     /// Client attributes; only while the client is connected
     #[serde(rename = "client_attrs", skip_serializing_if = "BTreeMap::is_empty")]
     attributes: BTreeMap<String, String>,
@@ -79,10 +92,6 @@ pub(crate) struct Client {
 /// A client's connection; its fields are missing while the client is offline
 #[derive(Serialize, ToSchema)]
 struct Connection {
-    #[schema(required = false)]
-    connected_at: String,
-    #[schema(required = false)]
-    ip_address: String,
     #[schema(required = false)]
     port: u16,
     #[schema(required = false)]
@@ -154,9 +163,10 @@ impl Client {
         let attributes = attributes.map(|(name, text)| (name.to_owned(), text.to_owned()));
         let disconnected_at = view.connection.as_ref().err();
         let disconnected_at = disconnected_at.map(|at| time::text(*at));
+        let open = view.connection.as_ref().ok();
+        let connected_at = open.map(|it| time::text(it.since));
+        let address = open.map(|it| it.peer.ip());
         let connection = view.connection.ok().map(|connection| Connection {
-            connected_at: time::text(connection.since),
-            ip_address: connection.peer.ip().to_string(),
             port: connection.peer.port(),
             proto_name: GatewayKind::of_listener(&connection.listener)
                 .map_or(connection.version.protocol_name(), |it| it.protocol_name),
@@ -181,12 +191,15 @@ impl Client {
             username: view.username,
             node: node.to_owned(),
             connected: connection.is_some(),
+            connected_at,
+            ip_address: address.map(|it| it.to_string()),
             connection,
             disconnected_at,
             last_ip_address: view.last_address.map(|it| it.to_string()),
             created_at: time::text(view.created_at),
             expiry_interval: view.expiry_s,
             durable: view.is_stored,
+            imported: view.is_imported,
             attributes: attributes.collect(),
             mountpoint: view.mountpoint,
             subscriptions_cnt: view.subscriptions,
@@ -197,6 +210,22 @@ impl Client {
             mqueue_max: view.queued_max.into(),
             awaiting_rel_cnt: view.awaiting_release,
             awaiting_rel_max: view.awaiting_release_max.into(),
+        }
+    }
+}
+
+/// Adds the last connections of offline clients, which are on disk. They stay missing if they can't be read.
+async fn add_last_connections(broker: &BrokerHandle, clients: &mut [Client]) {
+    let offline = clients.iter().filter(|it| !it.connected);
+    let ids: Vec<_> = offline.map(|it| it.clientid.as_str().into()).collect();
+    if ids.is_empty() {
+        return;
+    }
+    let found = broker.local_presence(&ids).await.unwrap_or_default();
+    for client in clients {
+        if let Some(presence) = found.get(client.clientid.as_str()) {
+            client.connected_at = Some(time::text(UnixMillis(presence.last.connected_at)));
+            client.ip_address = Some(presence.last.address.to_string());
         }
     }
 }
@@ -268,10 +297,16 @@ pub(crate) async fn list_clients(
     query: ClientsQuery,
 ) -> Result<Json<ClientsPage>, Problem> {
     nodes::check(&broker, query.node.as_deref())?;
-    let (views, meta) = query.gather(&broker).await?;
+    let (mut views, meta) = query.gather(&broker).await?;
+    queue_lengths::measure(&broker, &mut views).await;
+    if query.sort.is_some() {
+        views.sort_by_key(|it| core::cmp::Reverse(it.queued));
+    }
     let node = broker.node().name;
-    let row = |view| Row::new(Client::new(&node, view), query.fields.as_deref());
-    let data = views.into_iter().map(row).collect();
+    let mut clients: Vec<_> = views.into_iter().map(|it| Client::new(&node, it)).collect();
+    add_last_connections(&broker, &mut clients).await;
+    let row = |client| Row::new(client, query.fields.as_deref());
+    let data = clients.into_iter().map(row).collect();
     Ok(Json(ClientsPage { data, meta }))
 }
 
@@ -300,10 +335,42 @@ pub(crate) async fn show_client(
     PathParams(client): PathParams,
 ) -> Result<Json<Client>, Problem> {
     let mut view = find(&broker, &client).await?;
-    if view.is_stored && view.connection.is_err() {
-        view.username = stored::username(&broker, &client).await;
+    if let Ok(Some(record)) = stored::offline_record(&broker, &view).await {
+        (view.username, view.mountpoint) = (record.username, record.mount);
     }
-    Ok(Json(Client::new(&broker.node().name, view)))
+    let mut client = Client::new(&broker.node().name, view);
+    add_last_connections(&broker, core::slice::from_mut(&mut client)).await;
+    Ok(Json(client))
+}
+
+/// Count the sessions, connected and offline
+#[utoipa::path(get, path = "/sessions_count", tag = "Clients", responses((status = 200, body = u64, content_type = "application/json")))]
+pub(crate) async fn count_sessions(broker: BrokerHandle) -> Json<u64> {
+    Json(broker.snapshot().await.gauges().sessions)
+}
+
+/// A client's new keep alive
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct KeepAliveChange {
+    /// Seconds; 0: none
+    interval: u16,
+}
+
+impl Audited for KeepAliveChange {}
+
+/// Change the keep alive of a connected client
+///
+/// It applies until the connection ends. The client is not notified.
+#[utoipa::path(put, path = "/clients/{clientid}/keepalive", tag = "Clients", params(("clientid" = String, Path,)), request_body = KeepAliveChange, responses((status = 200, body = Client)))]
+pub(crate) async fn change_keep_alive(
+    broker: BrokerHandle,
+    PathParams(client): PathParams,
+    Body(change): Body<KeepAliveChange>,
+) -> Result<Json<Client>, Problem> {
+    let command = || AdminQuery::KeepAlive(client.as_str().into(), change.interval);
+    apply_on_owner(&broker, command).await?;
+    show_client(broker, PathParams(client)).await
 }
 
 /// Finds a client's session on any shard.
@@ -313,7 +380,8 @@ pub(crate) async fn find(broker: &BrokerHandle, client: &str) -> Result<ClientVi
         ..ClientFilter::default()
     };
     let paging = PageSpec::new(None, None, Some(1))?;
-    let (views, _) = gather(broker, paging, filter, AdminQuery::Clients, clients).await?;
+    let (mut views, _) = gather(broker, paging, filter, AdminQuery::Clients, clients).await?;
+    queue_lengths::measure(broker, &mut views).await;
     views.into_iter().next().ok_or_else(no_client)
 }
 

@@ -10,7 +10,7 @@ import pytest
 from backends import Http
 from broker import HOST, free_port, until
 from raw import RawClient
-from test_accounts import add_user, request
+from test_accounts import add_user, call, request
 from test_api import api
 
 pytestmark = pytest.mark.skein
@@ -206,3 +206,79 @@ def test_opentelemetry_is_turned_on_at_once(broker):
         api(broker, "PUT", "/opentelemetry", {"metrics": {"enable": False}})
     finally:
         collector.stop()
+
+
+@pytest.mark.parametrize("is_compatible", [False, True])
+def test_publish_accepts_what_emqx_accepts(start, is_compatible):
+    broker = start({"node.shards": 2, "broker.emqx_compatibility": is_compatible, "delayed.max_delayed_messages": 2})
+    client = broker.client("c")
+    client.subscribe(("a", 1))
+    sloppy = {"topic": "a", "payload": 5, "qos": "1", "retain": "false", "properties": None, "payload_encoding": None}
+    assert api(broker, "POST", "/publish", sloppy)[0] == 200
+    packet = client.message()
+    assert (packet.payload, packet.qos) == (b"5", 1)
+    name, secret = (broker.folder / "data/api.key").read_text().strip().split(":")
+    token = api(broker, "POST", "/login", {"username": name, "password": secret})[1]["token"]
+    status, answers = call(
+        broker, token, "POST", "/publish/bulk", [{"topic": it, "payload": ""} for it in "a" * 70 + "ba"]
+    )
+    unmatched = [index for index, it in enumerate(answers) if it.get("reason_code") == 16]
+    assert (status, unmatched) == ((202, [70]) if is_compatible else (200, []))
+    for topic in ("$delayed/x/a", "$delayed/5/", "$delayed/5/$SYS/a", "$delayed/99999999/a", "a\0"):
+        assert api(broker, "POST", "/publish", {"topic": topic, "payload": ""})[0] == 400, topic
+    status, answer = api(broker, "POST", "/publish/bulk", [{"topic": "$delayed/3600/a", "payload": ""}] * 3)
+    assert status == 503 and "delayed messages is full" in answer["message"]
+
+
+@pytest.mark.config({"node.shards": 2})
+def test_filtered_lists_are_counted_and_paged(broker):
+    for number in range(7):
+        broker.client(f"c{number}", user="u").subscribe(("a/+", 0), ("$share/g/a/b", 0), (f"own/{number}", 0))
+    for path, count in [
+        ("/clients?username=u&", 7),
+        ("/subscriptions?match_topic=a/b&", 14),
+        ("/subscriptions?match_topic=a/b&clientid=c1&", 2),
+        ("/subscriptions?topic=$share/g/a/b&", 7),
+        ("/subscriptions?topic=a/b&", 0),
+        ("/topics?", 9),
+    ]:
+        page = api(broker, "GET", f"{path}limit=2")[1]
+        assert page["meta"]["count"] == count, path
+        found = page["data"]
+        while page["meta"]["hasnext"]:
+            page = api(broker, "GET", f"{path}limit=2&cursor={page['meta']['cursor']}")[1]
+            found += page["data"]
+        assert len(found) == len(set(map(str, found))) == count, path
+
+
+def test_mqtt_settings_keep_alive_and_bridges_have_emqx_routes(broker):
+    rewrite = [{"action": "publish", "source_topic": "old/#", "re": "^old/(\\d+)$", "dest_topic": "new/$1"}]
+    automatic = [{"topic": "new/${clientid}", "qos": 1, "rh": 0, "rap": 0, "nl": 0}]
+    settings = [
+        ("/mqtt/topic_rewrite", [], rewrite),
+        ("/mqtt/auto_subscribe", [], automatic),
+        ("/mqtt/delayed", {"enable": True, "max_delayed_messages": 0}, {"enable": False, "max_delayed_messages": 9}),
+    ]
+    for path, default, changed in settings:
+        assert api(broker, "GET", path) == (200, default)
+        assert api(broker, "PUT", path, changed) == (200, changed)
+    broker.expect_log("config_refused")
+    assert api(broker, "PUT", "/mqtt/topic_rewrite", [rewrite[0] | {"re": "("}])[0] == 400
+    client = broker.client("7")
+    client.publish("old/7", b"x")
+    assert client.message().topic == "new/7"
+    for path, default, _ in settings:
+        assert api(broker, "PUT", path, default) == (200, default)
+    until(lambda: api(broker, "GET", "/sessions_count") == (200, 1), "the session is counted")
+    shown = api(broker, "PUT", "/clients/7/keepalive", {"interval": 600})[1]
+    assert shown["keepalive"] == 600
+    api(broker, "PUT", "/clients/7/keepalive", {"interval": 1})
+    client.expect_disconnect(0x8D)
+    assert api(broker, "PUT", "/clients/none/keepalive", {"interval": 1})[0] == 404
+    assert api(broker, "GET", "/cluster/topology")[1] == [{"core_node": shown["node"], "replicant_nodes": []}]
+    url, disabled = f"http://{HOST}:{free_port()}", {"type": "http", "name": "h", "enable": False}
+    api(broker, "POST", "/connectors", disabled | {"url": url})
+    api(broker, "POST", "/actions", disabled | {"connector": "h", "parameters": {"path": "/in"}})
+    [bridge] = api(broker, "GET", "/bridges")[1]
+    assert (bridge["type"], bridge["url"]) == ("webhook", url + "/in")
+    assert api(broker, "GET", "/bridges/webhook:h")[1]["url"] == bridge["url"]

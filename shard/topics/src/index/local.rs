@@ -73,6 +73,14 @@ impl Local {
         }
     }
 
+    /// The first non-shared subscriber at or after `session`.
+    pub(super) fn first_from(&self, session: SessionIndex) -> Option<Subscriber> {
+        match self {
+            Self::Many(many) => many.non_shared.first_from(session),
+            Self::None | Self::One { .. } => self.only().filter(|it| it.session >= session),
+        }
+    }
+
     /// Adds or updates a subscriber. Returns its previous options.
     pub(super) fn insert(&mut self, member: Subscriber) -> Option<Subscription> {
         let alone = match self {

@@ -282,3 +282,39 @@ fn a_walk_goes_on_elsewhere_from_a_text() {
         assert_eq!(found.len(), wanted, "{text}");
     }
 }
+
+proptest! {
+    #[test]
+    fn branches_are_counted_as_by_a_linear_search(
+        topics in prop::collection::btree_map("[a$!0/-]{1,5}", any::<bool>(), 0..80),
+        prefix in "([a$]?/)?",
+        first in "[a!0-]{0,2}",
+        last in prop::option::of("[a!0-]{0,2}"),
+        budget in prop::sample::select(vec![1, 3, 1000]),
+        is_late in any::<bool>(),
+    ) {
+        let is_wanted = |name: &str| *first <= *name && last.as_deref().is_none_or(|it| name <= it);
+        let (mut store, mut total, mut expected) = (retained(&[]), 0, BTreeMap::new());
+        for (text, expires) in &topics {
+            store.set(message(text, b"x", expires.then_some(1))).expect("no limits");
+            let is_hidden = *expires && is_late || prefix.is_empty() && text.starts_with('$');
+            if let Some(rest) = text.strip_prefix(&prefix).filter(|_| !is_hidden) {
+                let name = rest.split('/').next().unwrap_or_default();
+                total += 1;
+                *expected.entry((name.to_owned(), name == rest)).or_insert(0) += 1;
+            }
+        }
+        let (mut next, mut count, mut listed) = (Some(String::new()), 0, BTreeMap::new());
+        while let Some(from) = next {
+            let query = BranchQuery { prefix: prefix.clone(), from, first: first.clone(), last: last.clone() };
+            let step = store.branches(&query, budget, Instant::from_secs(if is_late { 9 } else { 0 }));
+            for branch in step.listed {
+                *listed.entry((branch.name, branch.is_leaf)).or_insert(0) += branch.count;
+            }
+            (next, count) = (step.next, count + step.count);
+        }
+        expected.retain(|(name, _), _| is_wanted(name));
+        listed.retain(|(name, _), _| is_wanted(name));
+        prop_assert_eq!((count, listed), (total, expected));
+    }
+}

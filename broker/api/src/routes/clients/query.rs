@@ -13,7 +13,9 @@ use utoipa::{IntoParams, ToSchema};
 use wire_mqtt::Version;
 
 use super::clients;
-use crate::request::{PageMeta, PageSpec, Problem, gather, gather_if, page_of, time};
+use crate::request::{
+    PageMeta, PageSpec, Problem, gather, gather_counted, gather_if, page_of, time,
+};
 
 /// Maximum number of values of a repeated parameter.
 const VALUES_MAX: usize = 100;
@@ -66,9 +68,9 @@ pub(crate) struct ClientsQuery {
     gte_created_at: Option<String>,
     /// Only sessions that were created at or before this time
     lte_created_at: Option<String>,
-    /// `mqueue_len`: the `limit` clients with the longest queues, longest first, on a single page
+    /// `mqueue_len`: the `limit` clients with the longest queues, longest first, on a single page. Just after a restart, some may be missing
     #[param(inline)]
-    sort: Option<ClientOrder>,
+    pub(super) sort: Option<ClientOrder>,
 }
 
 /// The order of the list.
@@ -169,12 +171,12 @@ impl ClientsQuery {
             )
             .await;
         }
-        let is_unfiltered = filter == ClientFilter::default();
+        if filter != ClientFilter::default() {
+            return gather_counted(broker, paging, filter, AdminQuery::Clients, clients).await;
+        }
         let (views, mut meta) =
             gather(broker, paging, filter, AdminQuery::Clients, clients).await?;
-        if is_unfiltered {
-            meta.count = Some(broker.snapshot().await.gauges().sessions);
-        }
+        meta.count = Some(broker.snapshot().await.gauges().sessions);
         Ok((views, meta))
     }
 

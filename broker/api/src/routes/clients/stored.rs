@@ -4,9 +4,9 @@ use core::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use broker_control::BrokerHandle;
-use shard_engine::{AdminQuery, AdminReply, MessageView, MessagesOf, MessagesPage};
-use store_model::{Answer, EntryKey, FlightStage, Number, Read, WallClock};
-use wire_message::ShardId;
+use shard_engine::{AdminQuery, AdminReply, ClientView, MessageView, MessagesOf, MessagesPage};
+use store_model::{Answer, ClientSession, EntryKey, FlightStage, Number, Read, WallClock};
+use wire_message::{Message, ShardId};
 
 use super::no_client;
 use crate::request::Problem;
@@ -59,6 +59,23 @@ impl SessionReader<'_> {
         Ok(after)
     }
 
+    /// Visits every stored message, in flight or not.
+    pub(super) async fn for_each(&self, mut visit: impl FnMut(&Message)) -> Result<(), Problem> {
+        let (session, mut after) = (self.session, None);
+        loop {
+            let (Answer::Queue(chunk), _) = self.read(Read::Queue { session, after }).await? else {
+                return Err(unreadable());
+            };
+            for entry in &chunk.entries {
+                visit(&entry.message);
+            }
+            after = chunk.after;
+            if after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
     /// The queue positions of the entries that have an in-flight record.
     async fn inflight(&self) -> Result<BTreeSet<(Reverse<u8>, Number)>, Problem> {
         let session = self.session;
@@ -97,29 +114,47 @@ pub(super) async fn locate(
     Err(no_client())
 }
 
-/// The user name in a session's record; `None` also if that can't be read.
-pub(super) async fn username(broker: &BrokerHandle, client: &str) -> Option<Box<str>> {
+/// A reader for a client's session, if that is stored.
+pub(super) async fn reader<'a>(
+    broker: &'a BrokerHandle,
+    client: &str,
+) -> Result<Option<SessionReader<'a>>, Problem> {
     let wanted = MessagesOf {
         client: client.into(),
         are_sent: false,
         skip: 0,
         rows_max: 0,
     };
-    let (shard, page) = locate(broker, wanted).await.ok()?;
-    let session = page.stored?;
-    let reader = SessionReader {
+    let (shard, page) = locate(broker, wanted).await?;
+    Ok(page.stored.map(|session| SessionReader {
         broker,
         shard,
         session,
+    }))
+}
+
+/// The record of a stored offline session, which has its user name and mount point; `None` for other sessions.
+pub(super) async fn offline_record(
+    broker: &BrokerHandle,
+    view: &ClientView,
+) -> Result<Option<ClientSession>, Problem> {
+    if view.connection.is_ok() {
+        return Ok(None);
+    }
+    let Some(reader) = reader(broker, view.client.as_str()).await? else {
+        return Ok(None);
     };
     let record = Read::Sessions {
-        after: session.0.checked_sub(1).map(Number),
-        until: session.0.checked_add(1).map(Number),
+        after: reader.session.0.checked_sub(1).map(Number),
+        until: reader.session.0.checked_add(1).map(Number),
     };
-    let (Answer::Sessions(mut chunk), _) = reader.read(record).await.ok()? else {
-        return None;
+    let (Answer::Sessions(chunk), _) = reader.read(record).await? else {
+        return Err(unreadable());
     };
-    chunk.sessions.pop()?.kind.as_client()?.username.clone()
+    Ok(chunk
+        .sessions
+        .last()
+        .and_then(|it| it.kind.as_client().cloned()))
 }
 
 fn unreadable() -> Problem {

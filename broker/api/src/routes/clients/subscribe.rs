@@ -7,10 +7,13 @@ use serde::{Deserialize, Serialize};
 use shard_engine::{AdminQuery, AdminReply, AdminSubscription};
 use shard_topics::{RetainHandling, Subscription};
 use utoipa::ToSchema;
+use wire_message::check_lenient_text;
 use wire_mqtt::ReasonCode;
 
-use super::no_client;
+use super::stored::offline_record;
 use super::subscriptions::parse_qos;
+use super::{find, no_client};
+use crate::request::lenient::scalar;
 use crate::request::{AuditNames, Audited, Body, Bulk, PathParams, Problem};
 
 /// A subscription to make for a client
@@ -19,23 +22,47 @@ use crate::request::{AuditNames, Audited, Body, Bulk, PathParams, Problem};
 #[schema(as = WantedSubscription)]
 pub(crate) struct SubscribeRequest {
     /// Topic filter, without the listener's mount point
-    topic: String,
+    pub(super) topic: String,
     /// Requested QoS; in responses, the granted QoS
-    #[serde(default)]
+    #[serde(default, deserialize_with = "scalar")]
     #[schema(minimum = 0, maximum = 2)]
     qos: u8,
     /// No Local
-    #[serde(default)]
+    #[serde(default, deserialize_with = "scalar")]
     #[schema(minimum = 0, maximum = 1)]
     nl: u8,
     /// Retain As Published
-    #[serde(default)]
+    #[serde(default, deserialize_with = "scalar")]
     #[schema(minimum = 0, maximum = 1)]
     rap: u8,
     /// Retain Handling
-    #[serde(default)]
+    #[serde(default, deserialize_with = "scalar")]
     #[schema(minimum = 0, maximum = 2)]
     rh: u8,
+}
+
+impl SubscribeRequest {
+    pub(super) fn options(&self) -> Result<Subscription, Problem> {
+        check_lenient_text(self.topic.as_bytes())
+            .map_err(|error| Problem::bad_request(format!("`topic`: {error}")))?;
+        let flag = |name: &str, value: u8| match value {
+            0 => Ok(false),
+            1 => Ok(true),
+            _ => Err(Problem::bad_request(format!("`{name}` is neither 0 nor 1"))),
+        };
+        Ok(Subscription {
+            qos: parse_qos(self.qos)?,
+            no_local: flag("nl", self.nl)?,
+            retain_as_published: flag("rap", self.rap)?,
+            retain_handling: match self.rh {
+                0 => RetainHandling::Always,
+                1 => RetainHandling::IfNew,
+                2 => RetainHandling::Never,
+                _ => return Err(Problem::bad_request("`rh` must be 0, 1 or 2")),
+            },
+            ..Subscription::default()
+        })
+    }
 }
 
 impl Audited for SubscribeRequest {
@@ -62,11 +89,15 @@ impl Audited for UnsubscribeRequest {
 /// Runs a query on the shard that has the client, and returns its reason code.
 async fn reason_code(
     broker: &BrokerHandle,
+    client: &str,
     query: impl Fn() -> AdminQuery,
 ) -> Result<ReasonCode, Problem> {
     for shard in broker.shards() {
         match broker.query_shard(shard, query()).await {
-            Some(AdminReply::Subscribed(Some(code))) => return Ok(code),
+            // A deposed leader answers without a commit, but has unloaded the session by then.
+            Some(AdminReply::Subscribed(Some(code))) => {
+                return find(broker, client).await.map(|_| code);
+            }
             Some(_) => {}
             None => return Err(Problem::shard_timeout()),
         }
@@ -79,31 +110,19 @@ async fn add_subscription(
     client: &str,
     request: SubscribeRequest,
 ) -> Result<SubscribeRequest, Problem> {
-    let flag = |name: &str, value: u8| match value {
-        0 => Ok(false),
-        1 => Ok(true),
-        _ => Err(Problem::bad_request(format!("`{name}` is neither 0 nor 1"))),
-    };
-    let subscription = Subscription {
-        qos: parse_qos(request.qos)?,
-        no_local: flag("nl", request.nl)?,
-        retain_as_published: flag("rap", request.rap)?,
-        retain_handling: match request.rh {
-            0 => RetainHandling::Always,
-            1 => RetainHandling::IfNew,
-            2 => RetainHandling::Never,
-            _ => return Err(Problem::bad_request("`rh` must be 0, 1 or 2")),
-        },
-        ..Subscription::default()
-    };
+    let subscription = request.options()?;
+    let record = offline_record(broker, &find(broker, client).await?)
+        .await?
+        .map(Box::new);
     let query = || {
         AdminQuery::Subscribe(Box::new(AdminSubscription {
             client: client.into(),
+            record: record.clone(),
             filter: request.topic.as_str().into(),
             subscription,
         }))
     };
-    let code = reason_code(broker, query).await?;
+    let code = reason_code(broker, client, query).await?;
     if code.is_error() {
         let (topic, code) = (&request.topic, code.byte());
         let message =
@@ -122,11 +141,15 @@ async fn remove_subscription(
     client: &str,
     request: UnsubscribeRequest,
 ) -> Result<(), Problem> {
-    let query = || AdminQuery::Unsubscribe(client.into(), request.topic.as_str().into());
-    reason_code(broker, query).await.map(drop)
+    let record = offline_record(broker, &find(broker, client).await?)
+        .await?
+        .map(Box::new);
+    let query =
+        || AdminQuery::Unsubscribe(client.into(), request.topic.as_str().into(), record.clone());
+    reason_code(broker, client, query).await.map(drop)
 }
 
-/// Subscribe on behalf of a connected client
+/// Subscribe on behalf of a connected or offline client
 ///
 /// The subscription bypasses the ACL until a relevant rule changes or the client reconnects. The client is not notified.
 #[utoipa::path(post, path = "/clients/{clientid}/subscribe", tag = "Clients", params(("clientid" = String, Path,)), request_body = SubscribeRequest, responses((status = 200, body = SubscribeRequest)))]

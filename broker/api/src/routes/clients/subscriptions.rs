@@ -5,9 +5,9 @@ use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use shard_engine::{AdminQuery, AdminReply, ListPage, SubscriptionFilter, SubscriptionView};
 use utoipa::{IntoParams, ToSchema};
-use wire_message::{FilterRef, Qos, TopicRef};
+use wire_message::{Qos, TopicName};
 
-use crate::request::{PageMeta, PageSpec, Parameters, Problem, gather, gather_if};
+use crate::request::{PageMeta, PageSpec, Parameters, Problem, gather, gather_counted};
 use crate::routes::cluster::nodes;
 
 /// Filters, all of which must match.
@@ -29,7 +29,7 @@ pub(crate) struct SubscriptionsQuery {
     clientid: Option<String>,
     /// Exact topic filter, as it appears in responses
     topic: Option<String>,
-    /// Only subscriptions whose filter matches this topic. Paginate with `page`
+    /// Only subscriptions whose filter matches this topic
     match_topic: Option<String>,
     /// The group of a shared subscription
     share_group: Option<String>,
@@ -72,35 +72,24 @@ pub(crate) async fn list_subscriptions(
 ) -> Result<Json<SubscriptionsPage>, Problem> {
     nodes::check(&broker, query.node.as_deref())?;
     let paging = PageSpec::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let topic = query.match_topic.as_deref().map(TopicName::try_from);
     let filter = SubscriptionFilter {
+        topic: topic
+            .transpose()
+            .map_err(|error| Problem::bad_request(format!("`match_topic`: {error}")))?,
         client: query.clientid.map(String::into_boxed_str),
         filter: query.topic.map(String::into_boxed_str),
         group: query.share_group.map(String::into_boxed_str),
         qos: query.qos.map(parse_qos).transpose()?,
     };
-    if let Some(topic) = &query.match_topic {
-        let topic = TopicRef::new(topic)
-            .map_err(|error| Problem::bad_request(format!("`match_topic`: {error}")))?;
-        let keep = |view: &SubscriptionView| {
-            FilterRef::new(without_share_prefix(&view.filter))
-                .is_ok_and(|filter| filter.matches(topic))
-        };
-        let (views, meta) = gather_if(
-            &broker,
-            paging,
-            (filter, keep),
-            AdminQuery::Subscriptions,
-            subscriptions,
-        )
-        .await?;
+    if filter != SubscriptionFilter::default() {
+        let query = AdminQuery::Subscriptions;
+        let (views, meta) = gather_counted(&broker, paging, filter, query, subscriptions).await?;
         let data = rows(&broker, views);
         return Ok(Json(SubscriptionsPage { data, meta }));
     }
-    let is_unfiltered = filter == SubscriptionFilter::default();
     let (data, mut meta) = read(&broker, paging, filter).await?;
-    if is_unfiltered {
-        meta.count = Some(broker.snapshot().await.gauges().subscriptions);
-    }
+    meta.count = Some(broker.snapshot().await.gauges().subscriptions);
     Ok(Json(SubscriptionsPage { data, meta }))
 }
 

@@ -215,7 +215,7 @@ pub(crate) struct ClusterSummary {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     configuration: Option<broker_control::ConfigGroup>,
-    /// The partitions' `count`, `shards`, `recommended_count` (null unless there are too few), `replicas`, `leaderless`, `suspended`, `under_replicated`, `in_sync_min`, `catching_up` and `balanced`, and for each of the `nodes` its `leaders`, `replicas` and `in_sync`; missing without a partition map
+    /// The partitions' `count`, `shards`, `recommended_count` (null unless there are too few), `replicas`, `leaderless`, `suspended`, `unavailable`, `too_few_racks` (null, or their number), `under_replicated`, `in_sync_min`, `catching_up` and `balanced`, and for each of the `nodes` its `leaders`, `replicas` and `in_sync`; missing without a partition map
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     partitions: Option<broker_control::PartitionsView>,
@@ -281,4 +281,23 @@ pub(crate) async fn show_cluster(broker: BrokerHandle) -> Json<ClusterSummary> {
         features: view.as_ref().map(|view| view.features.clone()),
         own,
     })
+}
+
+/// A running node, as EMQX describes a core node
+#[derive(Serialize, ToSchema)]
+pub(crate) struct CoreNode {
+    core_node: String,
+    /// Always empty: all nodes are equal
+    replicant_nodes: Vec<String>,
+}
+
+/// List the running nodes, in the form of EMQX's topology
+#[utoipa::path(get, path = "/cluster/topology", tag = "Nodes", responses((status = 200, body = [CoreNode])))]
+pub(crate) async fn show_topology(broker: BrokerHandle) -> Json<Vec<CoreNode>> {
+    let Json(cluster) = show_cluster(broker).await;
+    let row = |core_node| CoreNode {
+        core_node,
+        replicant_nodes: Vec::new(),
+    };
+    Json(cluster.nodes.into_iter().map(row).collect())
 }

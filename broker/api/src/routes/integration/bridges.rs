@@ -1,5 +1,6 @@
 //! Connectors, actions and sources. The three have the same operations.
 
+mod combined;
 mod paths;
 
 use core::time::Duration;

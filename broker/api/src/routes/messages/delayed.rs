@@ -14,7 +14,9 @@ use shard_engine::{AdminQuery, AdminReply, DelayedId, DelayedView};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{Instant, ShardId};
 
+use super::payloads::Payloads;
 use crate::request::{PageMeta, PageSpec, Parameters, PathParams, Problem, time};
+use crate::routes::context::Context;
 
 /// Pagination parameters.
 #[derive(Deserialize, IntoParams)]
@@ -29,6 +31,9 @@ pub(crate) struct DelayedQuery {
     /// Rows per page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
     limit: Option<usize>,
+    /// Include payloads; not for viewers. A page then ends after 16 megabytes, so paginate with `cursor`
+    #[serde(default)]
+    payload: bool,
 }
 
 /// A delayed message
@@ -44,7 +49,7 @@ pub(crate) struct DelayedMessage {
     publish_at: String,
     /// When it is due
     expected_at: String,
-    /// Base64-encoded; omitted in lists
+    /// Base64-encoded; in lists only with `payload=true`
     #[serde(skip_serializing_if = "Option::is_none")]
     payload: Option<String>,
 }
@@ -130,10 +135,12 @@ async fn read_batch(broker: &BrokerHandle, after: Id) -> Result<Vec<DelayedView>
 /// They are grouped by shard, and ordered by due time within each shard.
 #[utoipa::path(get, path = "/mqtt/delayed/messages", tag = "Delayed messages", params(DelayedQuery), responses((status = 200, body = DelayedPage)))]
 pub(crate) async fn list_delayed(
-    broker: BrokerHandle,
+    context: Context,
     Parameters(query): Parameters<DelayedQuery>,
 ) -> Result<Json<DelayedPage>, Problem> {
     let paging = PageSpec::<Id>::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let mut payloads = Payloads::new(&context, query.payload, paging.skip)?;
+    let broker = context.broker;
     let (mut data, mut skip, mut next) = (Vec::new(), paging.skip, None);
     let node = broker.node().name;
     'shards: for shard in broker.shards().skip(paging.from.shard.index()) {
@@ -149,7 +156,7 @@ pub(crate) async fn list_delayed(
         loop {
             let views = read_batch(&broker, after).await?;
             for view in &views {
-                if data.len() >= paging.limit {
+                if data.len() >= paging.limit || payloads.is_full() {
                     next = Some(after);
                     break 'shards;
                 }
@@ -157,7 +164,10 @@ pub(crate) async fn list_delayed(
                 if skip > 0 {
                     skip -= 1;
                 } else {
-                    data.push(DelayedMessage::new(&node, shard, view));
+                    data.push(DelayedMessage {
+                        payload: payloads.encode(view.message.payload()),
+                        ..DelayedMessage::new(&node, shard, view)
+                    });
                 }
             }
             if views.len() < ADMIN_ROWS_MAX {

@@ -14,7 +14,9 @@ use shard_topics::RetainedCursor;
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{ShardId, TopicFilter, TopicName};
 
+use super::payloads::Payloads;
 use crate::request::{PageMeta, PageSpec, Parameters, PathParams, Problem, apply_on_owner, time};
+use crate::routes::context::Context;
 
 /// Pagination parameters and the topic filter.
 #[derive(Deserialize, IntoParams)]
@@ -29,6 +31,9 @@ pub(crate) struct RetainedMessagesQuery {
     /// Rows per page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
     limit: Option<usize>,
+    /// Include payloads; not for viewers. A page then ends after 16 megabytes, so paginate with `cursor`
+    #[serde(default)]
+    payload: bool,
     /// Only topics that match this filter
     topic: Option<String>,
 }
@@ -43,7 +48,7 @@ pub(crate) struct RetainedMessage {
     /// Missing if it does not expire
     #[serde(skip_serializing_if = "Option::is_none")]
     expire_at: Option<String>,
-    /// Base64-encoded; omitted in lists
+    /// Base64-encoded; in lists only with `payload=true`
     #[serde(skip_serializing_if = "Option::is_none")]
     payload: Option<String>,
 }
@@ -95,15 +100,17 @@ impl FromStr for Cursor {
     }
 }
 
-/// List retained messages, without payload
+/// List retained messages
 #[utoipa::path(get, path = "/mqtt/retainer/messages", tag = "Retained messages", params(RetainedMessagesQuery), responses((status = 200, body = RetainedMessagesPage)))]
 pub(crate) async fn list_retained(
-    broker: BrokerHandle,
+    context: Context,
     Parameters(query): Parameters<RetainedMessagesQuery>,
 ) -> Result<Json<RetainedMessagesPage>, Problem> {
     let paging = PageSpec::<Cursor>::new(query.cursor.as_deref(), query.page, query.limit)?;
+    let mut payloads = Payloads::new(&context, query.payload, paging.skip)?;
+    let broker = context.broker;
     let filter = parse_filter(query.topic.as_deref().unwrap_or("#"))?;
-    let (data, next) = gather(&broker, &paging, &filter).await?;
+    let (data, next) = gather(&broker, &paging, &filter, &mut payloads).await?;
     let mut meta = paging.meta(next);
     if query.topic.is_none() {
         meta.count = Some(broker.snapshot().await.gauges().retained);
@@ -115,12 +122,13 @@ async fn gather(
     broker: &BrokerHandle,
     paging: &PageSpec<Cursor>,
     filter: &TopicFilter,
+    payloads: &mut Payloads,
 ) -> Result<(Vec<RetainedMessage>, Option<Cursor>), Problem> {
     let mut data = Vec::new();
     let mut skip = paging.skip;
     let first = paging.from.shard;
     for shard in broker.shards().skip(first.index()) {
-        if data.len() >= paging.limit {
+        if data.len() >= paging.limit || payloads.is_full() {
             let topic = String::new();
             return Ok((data, Some(Cursor { shard, topic })));
         }
@@ -134,13 +142,16 @@ async fn gather(
                     skip -= 1;
                     continue;
                 }
-                data.push(RetainedMessage::new(row));
-                if data.len() >= paging.limit {
+                data.push(RetainedMessage {
+                    payload: payloads.encode(row.message.payload()),
+                    ..RetainedMessage::new(row)
+                });
+                if data.len() >= paging.limit || payloads.is_full() {
                     break;
                 }
             }
             let is_more = batch.next.is_some() || rows.len() > 0;
-            if data.len() >= paging.limit && is_more {
+            if (data.len() >= paging.limit || payloads.is_full()) && is_more {
                 let topic = data
                     .last()
                     .map_or_else(String::new, |row| row.topic.clone());

@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
+use shard_engine::{AdminQuery, AdminReply, RetainedPage};
+use shard_topics::{Branch, BranchQuery, Branches, RetainedCursor};
 use tokio::time::Instant;
 use utoipa::{IntoParams, ToSchema};
-use wire_message::TopicFilter;
+use wire_message::{ShardId, TopicFilter};
 
 use super::retained::read_batch;
 use crate::request::{Cursor, PageSpec, Parameters, Problem};
@@ -59,7 +61,7 @@ pub(crate) struct RetainedTree {
 
 /// List one level of the retained topic tree, with counts
 ///
-/// Scans all retained topics below `prefix`, for up to five seconds.
+/// With `search`, it reads all retained topics below `prefix`, for up to five seconds.
 #[utoipa::path(get, path = "/mqtt/retainer/tree", tag = "Retained messages", params(TreeQuery), responses((status = 200, body = RetainedTree)))]
 pub(crate) async fn list_retained_levels(
     broker: BrokerHandle,
@@ -71,23 +73,28 @@ pub(crate) async fn list_retained_levels(
     let search = query.search.as_deref().unwrap_or_default().to_lowercase();
     let deadline = Instant::now() + SCAN_TIME_MAX;
     let (mut tree, mut levels) = (RetainedTree::default(), BTreeMap::new());
+    let mut add = |branch| count(&mut levels, branch, query.cursor.as_deref(), limit + 1);
+    let mut step = BranchQuery {
+        prefix: prefix.to_owned(),
+        first: query.cursor.clone().unwrap_or_default(),
+        ..BranchQuery::default()
+    };
     for shard in broker.shards() {
-        let mut after = None;
+        step.from.clear();
         while !tree.partial {
-            let batch = read_batch(&broker, shard, filter.clone(), after).await?;
-            for row in &batch.rows {
-                let topic = row.message.topic();
-                if let Some(rest) = topic.as_str().strip_prefix(prefix)
-                    && (search.is_empty() || topic.as_str().to_lowercase().contains(&search))
-                {
-                    tree.count += 1;
-                    count(&mut levels, rest, query.cursor.as_deref(), limit + 1);
-                }
+            let found = if search.is_empty() {
+                count_branches(&broker, shard, &step).await?
+            } else {
+                let after = (!step.from.is_empty()).then(|| RetainedCursor::at(&step.from));
+                let batch = read_batch(&broker, shard, filter.clone(), after).await?;
+                search_batch(&batch, prefix, &search)
+            };
+            tree.count += found.count;
+            for branch in found.listed {
+                step.last = add(branch).or(step.last);
             }
-            after = batch.next;
-            if after.is_none() {
-                break;
-            }
+            let Some(next) = found.next else { break };
+            step.from = next;
             tree.partial = Instant::now() >= deadline;
         }
     }
@@ -108,26 +115,61 @@ fn filter_below(prefix: &str) -> Result<TopicFilter, Problem> {
     }
 }
 
-/// Counts a topic under its first level. Only the `capacity` lowest names after `cursor` are kept, so an evicted one never returns.
+async fn count_branches(
+    broker: &BrokerHandle,
+    shard: ShardId,
+    step: &BranchQuery,
+) -> Result<Branches, Problem> {
+    let query = AdminQuery::Branches(Box::new(step.clone()));
+    match broker.query_shard(shard, query).await {
+        Some(AdminReply::Branches(found)) => Ok(found),
+        Some(_) | None => Err(Problem::shard_timeout()),
+    }
+}
+
+/// The topics of a batch that contain `search`, which is in lower case.
+fn search_batch(batch: &RetainedPage, prefix: &str, search: &str) -> Branches {
+    let topics = batch.rows.iter().map(|row| row.message.topic().as_str());
+    let matching = topics.filter(|topic| topic.to_lowercase().contains(search));
+    let listed: Vec<_> = matching
+        .filter_map(|topic| topic.strip_prefix(prefix))
+        .map(|rest| Branch {
+            name: rest.split('/').next().unwrap_or_default().to_owned(),
+            count: 1,
+            is_leaf: !rest.contains('/'),
+        })
+        .collect();
+    Branches {
+        count: listed.len() as u64,
+        listed,
+        next: batch.next.as_ref().map(|it| it.start().into()),
+    }
+}
+
+/// Adds a branch. Only the `capacity` lowest names after `cursor` are kept, so an evicted one never returns.
+///
+/// Returns the highest name that is kept if one was evicted.
 fn count(
     levels: &mut BTreeMap<String, RetainedLevel>,
-    topic: &str,
+    branch: Branch,
     cursor: Option<&str>,
     capacity: usize,
-) {
-    let name = topic.split('/').next().unwrap_or_default();
-    if cursor.is_some_and(|cursor| name <= cursor) {
-        return;
+) -> Option<String> {
+    if cursor.is_some_and(|cursor| *branch.name <= *cursor) {
+        return None;
     }
-    let new = || RetainedLevel {
-        name: name.to_owned(),
-        count: 0,
-        retained: false,
-    };
-    let level = levels.entry(name.to_owned()).or_insert_with(new);
-    level.count += 1;
-    level.retained |= name == topic;
-    if levels.len() > capacity {
-        levels.pop_last();
+    let level = levels
+        .entry(branch.name)
+        .or_insert_with_key(|name| RetainedLevel {
+            name: name.clone(),
+            count: 0,
+            retained: false,
+        });
+    level.count += branch.count;
+    level.retained |= branch.is_leaf;
+    if levels.len() <= capacity {
+        return None;
     }
+    levels.pop_last();
+    levels.keys().next_back().cloned()
 }

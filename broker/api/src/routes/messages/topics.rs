@@ -11,6 +11,9 @@ use wire_message::ShardId;
 
 use crate::request::{Cursor, PageMeta, PageSpec, Parameters, PathParams, Problem};
 
+/// Filters of all shards that are read to count the distinct ones. With more, only the last page has a count.
+const COUNTED_MAX: u64 = 20_000;
+
 /// Pagination parameters and the topic filter.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -54,10 +57,18 @@ pub(crate) async fn list_topics(
 ) -> Result<Json<TopicsPage>, Problem> {
     let paging = PageSpec::new(query.cursor.as_deref(), query.page, query.limit)?;
     if let Some(topic) = query.topic {
-        let (data, meta) = (find(&broker, &topic).await?, paging.meta(None));
+        let (data, mut meta) = (find(&broker, &topic).await?, paging.meta(None));
+        meta.count = Some(data.len() as u64);
         return Ok(Json(TopicsPage { data, meta }));
     }
-    let (topics, meta) = read(&broker, paging).await?;
+    let (topics, mut meta) = read(&broker, paging).await?;
+    meta.count = paging.count_if_last(topics.len(), &meta);
+    if meta.count.is_none()
+        && paging.page.is_some()
+        && broker.snapshot().await.gauges().topics <= COUNTED_MAX
+    {
+        meta.count = Some(read(&broker, PageSpec::everything()).await?.0.len() as u64);
+    }
     let node = broker.node().name;
     let topic = |topic| Topic {
         topic,

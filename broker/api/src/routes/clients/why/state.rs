@@ -211,6 +211,7 @@ mod tests {
 
     fn offline_client() -> ClientView {
         ClientView {
+            is_imported: false,
             client: ClientId::new("c"),
             username: None,
             attributes: ClientAttributes::default(),
@@ -225,6 +226,7 @@ mod tests {
             inflight: 0,
             inflight_max: 10,
             queued: 5,
+            unmeasured: None,
             queued_max: 5,
             awaiting_release: 0,
             awaiting_release_max: 10,

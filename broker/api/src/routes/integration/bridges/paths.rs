@@ -10,7 +10,7 @@ use serde_json::Value;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::{Bridge, BridgeMetrics, BridgeSettings, Request};
+use super::{Bridge, BridgeMetrics, BridgeSettings, Request, combined};
 use crate::request::{Body, PathParams, Problem};
 use crate::routes::documents::Documents;
 
@@ -115,6 +115,8 @@ pub(crate) fn routes() -> OpenApiRouter<BrokerHandle> {
         .merge(sources())
         .merge(source_metrics())
         .routes(routes!(list_connector_schemas))
+        .routes(routes!(combined::list_combined_bridges))
+        .routes(routes!(combined::show_combined_bridge))
 }
 
 /// List the types of bridges with the JSON Schemas of their settings

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use broker_config::{Effective, json_of};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::section::tree;
 use super::{ConfigValue, set, visible};
@@ -19,6 +19,12 @@ pub(crate) struct Group {
     only: &'static [&'static str],
 }
 
+/// A list that a route shows and replaces as a whole.
+struct List {
+    prefix: &'static str,
+    name: &'static [&'static str; 1],
+}
+
 const AUTHORIZATION: Group = Group {
     prefix: "authorization.",
     only: &[
@@ -29,6 +35,15 @@ const AUTHORIZATION: Group = Group {
         "no_match",
     ],
 };
+const AUTO_SUBSCRIBE: List = List {
+    prefix: "auto_subscribe.",
+    name: &["topics"],
+};
+const REWRITE: List = List {
+    prefix: "",
+    name: &["rewrite"],
+};
+const DELAYED: Group = Group::all("delayed.");
 const GLOBAL_ZONE: Group = Group {
     prefix: "",
     only: &["flapping_detect", "mqtt"],
@@ -111,6 +126,31 @@ impl Group {
         if !leaves.is_empty() {
             set(context, leaves).await?;
         }
+        Ok(self.read(context))
+    }
+}
+
+impl List {
+    fn read(&self, context: &Context) -> Json<Vec<Value>> {
+        let group = Group {
+            prefix: self.prefix,
+            only: self.name,
+        };
+        let Json(all) = group.read(context);
+        Json(all[self.name[0]].as_array().cloned().unwrap_or_default())
+    }
+
+    async fn write(
+        &self,
+        context: &Context,
+        items: &[BTreeMap<String, Value>],
+    ) -> Result<Json<Vec<Value>>, Problem> {
+        let key = format!("{}{}", self.prefix, self.name[0]);
+        set(
+            context,
+            BTreeMap::from([(key, Some(json!(items).to_string()))]),
+        )
+        .await?;
         Ok(self.read(context))
     }
 }
@@ -203,4 +243,55 @@ pub(crate) async fn change_opentelemetry_settings(
     Body(values): Body<BTreeMap<String, Value>>,
 ) -> Result<Json<Value>, Problem> {
     OPENTELEMETRY.write(&context, values).await
+}
+
+/// Show the settings of delayed messages
+#[utoipa::path(get, path = "/mqtt/delayed", tag = "Configuration", responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn show_delayed_settings(context: Context) -> Json<Value> {
+    let Json(mut settings) = DELAYED.read(&context);
+    // Scripts for EMQX expect a number, and 0 means the same.
+    if settings["max_delayed_messages"] == "infinity" {
+        settings["max_delayed_messages"] = 0.into();
+    }
+    Json(settings)
+}
+
+/// Change the settings of delayed messages
+#[utoipa::path(put, path = "/mqtt/delayed", tag = "Configuration", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
+pub(crate) async fn change_delayed_settings(
+    context: Context,
+    Body(values): Body<BTreeMap<String, Value>>,
+) -> Result<Json<Value>, Problem> {
+    _ = DELAYED.write(&context, values).await?;
+    Ok(show_delayed_settings(context).await)
+}
+
+/// List the topic rewrite rules
+#[utoipa::path(get, path = "/mqtt/topic_rewrite", tag = "Configuration", responses((status = 200, body = [Object])))]
+pub(crate) async fn list_rewrite_rules(context: Context) -> Json<Vec<Value>> {
+    REWRITE.read(&context)
+}
+
+/// Replace the topic rewrite rules
+#[utoipa::path(put, path = "/mqtt/topic_rewrite", tag = "Configuration", request_body = [Object], responses((status = 200, body = [Object])))]
+pub(crate) async fn replace_rewrite_rules(
+    context: Context,
+    Body(items): Body<Vec<BTreeMap<String, Value>>>,
+) -> Result<Json<Vec<Value>>, Problem> {
+    REWRITE.write(&context, &items).await
+}
+
+/// List the automatic subscriptions
+#[utoipa::path(get, path = "/mqtt/auto_subscribe", tag = "Configuration", responses((status = 200, body = [Object])))]
+pub(crate) async fn list_auto_subscriptions(context: Context) -> Json<Vec<Value>> {
+    AUTO_SUBSCRIBE.read(&context)
+}
+
+/// Replace the automatic subscriptions
+#[utoipa::path(put, path = "/mqtt/auto_subscribe", tag = "Configuration", request_body = [Object], responses((status = 200, body = [Object])))]
+pub(crate) async fn replace_auto_subscriptions(
+    context: Context,
+    Body(items): Body<Vec<BTreeMap<String, Value>>>,
+) -> Result<Json<Vec<Value>>, Problem> {
+    AUTO_SUBSCRIBE.write(&context, &items).await
 }

@@ -41,9 +41,9 @@ function Summary({ client }: { client: Schemas["Client"] }) {
             [t("Username"), client.username],
             [
               t("Address"),
-              client.ip_address
+              client.connected && client.ip_address
                 ? `${client.ip_address}:${client.port ?? ""}`
-                : (client.last_ip_address ?? t("Unknown")),
+                : (client.ip_address ?? client.last_ip_address ?? t("Unknown")),
             ],
             [t("Protocol"), protocolName(client.proto_ver)],
             [t("Listener"), client.listener],
