@@ -98,12 +98,11 @@ fn family_options(family: Family, cache: &Cache) -> DbOptions {
     // Indexes and filters count against the cache, so that memory has one bound.
     tables.set_cache_index_and_filter_blocks(true);
     tables.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    if family == Family::Streams {
-        // The whole index of a large table does not fit a shard of the cache, so each lookup would read it again.
-        tables.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-    }
+    // The whole index or filter of a large table does not fit a shard of the cache, so each lookup would read it again.
+    tables.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     if is_read_by_key(family) {
         tables.set_bloom_filter(10.0, false);
+        tables.set_partition_filters(true);
     }
     let mut options = base_options();
     if let Some(bytes) = insert_hint_bytes(family) {
