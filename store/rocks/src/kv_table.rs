@@ -7,13 +7,14 @@ mod backup;
 
 use std::fs::{self, File, Permissions, TryLockError};
 use std::io;
+use std::ops::ControlFlow;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBRecoveryMode, Direction, ErrorKind,
-    IteratorMode, Options, WriteBatch, WriteOptions,
+    IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
 };
 use store_model::Visit;
 use thiserror::Error;
@@ -24,6 +25,15 @@ use crate::{families, open_files, wal};
 
 /// Size of one memtable. Full: it is flushed while the next one fills.
 const MEMTABLE_BYTES: usize = 4 << 20;
+
+/// Files in level 0 that start a compaction. Each spans most of the table, which the compaction then rewrites.
+const LEVEL0_FILES: i32 = 8;
+
+/// The fewest keys for which a scan can be cheaper than lookups.
+const SCAN_KEYS_MIN: usize = 16;
+
+/// Entries that a scan may pass between two wanted keys. Full: the remaining keys are looked up one by one.
+const SCAN_GAP_MAX: u64 = 16;
 
 /// The error text for a directory that another process has locked.
 const IN_USE: &str = "it is in use by another process";
@@ -38,6 +48,9 @@ pub struct KvTableError {
 
 /// A key and its new value; `None` deletes the key.
 pub type Entry<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// Receives the index of a key, and its value if it has one.
+type VisitValue<'v> = dyn FnMut(usize, Option<&[u8]>) -> ControlFlow<()> + 'v;
 
 /// An ordered, thread-safe key-value table.
 pub struct KvTable {
@@ -99,6 +112,52 @@ impl KvTable {
     pub fn find(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvTableError> {
         let found = self.rocks.get(key);
         found.map_err(|error| self.failed(error))
+    }
+
+    /// Visits the values of `keys` in their order, until `visit` breaks. Ascending keys that are close together take one scan.
+    ///
+    /// # Errors
+    ///
+    /// [`KvTableError`]; some values may have been visited.
+    pub fn find_each(
+        &self,
+        keys: &[&[u8]],
+        visit: &mut VisitValue<'_>,
+    ) -> Result<(), KvTableError> {
+        let ControlFlow::Continue(visited) = self.scan_for(keys, visit) else {
+            return Ok(());
+        };
+        for (index, key) in keys.iter().enumerate().skip(visited) {
+            if visit(index, self.find(key)?.as_deref()).is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Visits as many of the first `keys` as a scan reaches cheaply and without an error, and returns their number.
+    fn scan_for(&self, keys: &[&[u8]], visit: &mut VisitValue<'_>) -> ControlFlow<(), usize> {
+        if keys.len() < SCAN_KEYS_MIN || !keys.is_sorted() {
+            return ControlFlow::Continue(0);
+        }
+        let mut options = ReadOptions::default();
+        options.set_iterate_upper_bound([keys[keys.len() - 1], &[0]].concat());
+        options.set_max_skippable_internal_keys(SCAN_GAP_MAX);
+        let mut entries = self.rocks.raw_iterator_opt(options);
+        entries.seek(keys[0]);
+        for (index, key) in keys.iter().enumerate() {
+            let mut gap = 0;
+            while gap < SCAN_GAP_MAX && entries.key().is_some_and(|found| found < *key) {
+                entries.next();
+                gap += 1;
+            }
+            if gap == SCAN_GAP_MAX || entries.status().is_err() {
+                return ControlFlow::Continue(index);
+            }
+            let entry = entries.item().filter(|(found, _)| found == key);
+            visit(index, entry.map(|(_, value)| value))?;
+        }
+        ControlFlow::Continue(keys.len())
     }
 
     /// Visits the entries after the key `after` in order, until `visit` breaks.
@@ -187,6 +246,7 @@ fn options(cache_bytes: usize) -> Options {
     options.create_if_missing(true);
     options.set_block_based_table_factory(&tables);
     options.set_write_buffer_size(MEMTABLE_BYTES);
+    options.set_level_zero_file_num_compaction_trigger(LEVEL0_FILES);
     options.set_level_compaction_dynamic_level_bytes(true);
     // Recovery stops at the first torn write, as left by a power loss.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);

@@ -3,6 +3,7 @@
 //! The same connections carry node removals and invalidations of the ACL cache.
 
 use core::convert::Infallible;
+use core::iter::zip;
 use core::net::SocketAddr;
 use core::pin::pin;
 use std::io;
@@ -22,7 +23,7 @@ use wire_message::ShardId;
 use super::dial::{HANDSHAKE_TIMEOUT, NodeAddress};
 use super::handshake::{self, PeerConnection, Purpose};
 use super::nodes::{Nodes, Removal};
-use crate::access::{ChangeLogId, LwwMap, RemoteChanges};
+use crate::access::{ChangeLogId, Cursor, LwwMap, RemoteChanges};
 use crate::shards::LiveAccess;
 
 /// The size of a socket read.
@@ -165,10 +166,11 @@ async fn serve(
     stream
         .send(&LwwMessage::ChangeLogs(ChangeLogs { ids: logs.to_vec() }))
         .await?;
-    let LwwMessage::Positions(Positions { mut positions, own }) = stream.receive().await? else {
+    let LwwMessage::Positions(Positions { positions, own }) = stream.receive().await? else {
         return Err(out_of_order());
     };
-    detect_rollback(access, logs, positions.clone()).await?;
+    let mut cursors: Vec<_> = positions.iter().copied().map(Cursor::at).collect();
+    detect_rollback(access, logs, positions).await?;
     let own: Arc<[ChangeLogId]> = own.into();
     let (mut invalidations, mut last_sent) = (access.invalidations(), 0);
     let (gate, mut is_caught_up) = (&access.dynamic.gate, false);
@@ -194,8 +196,8 @@ async fn serve(
         removed = current;
         // Under constant changes every round advances, so it is enough to reach the ends that the logs have now.
         let ends = access.dynamic.record_counts();
-        let has_advanced = send_changes(access, &own, &mut positions, &mut stream).await?;
-        let is_behind = has_advanced && positions.iter().zip(ends).any(|(sent, end)| *sent < end);
+        let has_advanced = send_changes(access, &own, &mut cursors, &mut stream).await?;
+        let is_behind = has_advanced && zip(&cursors, ends).any(|(it, end)| it.position() < end);
         if is_complete && !is_behind && !is_caught_up {
             stream.send(&LwwMessage::CaughtUp).await?;
             is_caught_up = true;
@@ -218,24 +220,29 @@ async fn serve(
     }
 }
 
-/// Sends the next changes after `positions`, except those from the reader's logs `own`. Returns true if there may be more.
+/// Sends the next changes after `cursors`, except those from the reader's logs `own`. Returns true if there may be more.
 async fn send_changes(
     access: &LiveAccess,
     own: &Arc<[ChangeLogId]>,
-    positions: &mut [u64],
+    cursors: &mut [Cursor],
     stream: &mut ReplicationStream,
 ) -> io::Result<bool> {
     let (kinds, mut has_advanced) = (access.dynamic.maps()?.len(), false);
-    for (kind, position) in (0..).zip(positions).take(kinds) {
-        let (dynamic, own, after) = (access.dynamic.clone(), Arc::clone(own), *position);
-        let since = move || dynamic.maps()?[usize::from(kind)].changes_since(after, &own);
-        let (reached, changes) = blocking(since).await?;
-        has_advanced |= reached != after;
-        *position = reached;
-        if !changes.is_empty() {
+    for (kind, cursor) in (0..).zip(cursors).take(kinds) {
+        let (dynamic, own, mut next) = (access.dynamic.clone(), Arc::clone(own), cursor.clone());
+        let read = move || {
+            Ok((
+                next.advance(dynamic.maps()?[usize::from(kind)], &own)?,
+                next,
+            ))
+        };
+        let (changes, next) = blocking(read).await?;
+        has_advanced |= changes.is_some() || next.position() != cursor.position();
+        *cursor = next;
+        if let Some(changes) = changes {
             let changes = Changes {
                 kind,
-                position: reached,
+                position: cursor.position(),
                 changes,
             };
             stream.send(&LwwMessage::Changes(changes)).await?;

@@ -62,3 +62,35 @@ fn a_scan_stops_when_the_visitor_breaks() {
     table.walk(b"0100", &mut visit).expect("readable");
     assert_eq!(seen, 7);
 }
+
+#[test]
+fn many_keys_give_the_same_values_as_single_lookups() {
+    let place = crate::file_locks::tempdir().expect("the disk is writable");
+    let table = KvTable::open(place.path(), 1 << 20).expect("a new one");
+    let keys: Vec<_> = (0..3000).map(|number| format!("{number:04}")).collect();
+    let keys: Vec<_> = keys.iter().map(String::as_bytes).collect();
+    let stored = keys[100..2900].iter().step_by(2);
+    table
+        .change(stored.map(|key| (*key, Some(*key))))
+        .expect("written");
+    table
+        .change(keys[1000..1200].iter().map(|key| (*key, None)))
+        .expect("written");
+    for wanted in [
+        keys.clone(),
+        keys[..=500].to_vec(),
+        keys[2800..].to_vec(),
+        keys.iter().copied().step_by(75).collect(),
+        keys.iter().copied().rev().collect(),
+        vec![keys[200]; 20],
+    ] {
+        let mut found = Vec::new();
+        let mut visit = |index, value: Option<&[u8]>| {
+            found.push((index, Ok(value.map(<[u8]>::to_vec))));
+            ControlFlow::Continue(())
+        };
+        table.find_each(&wanted, &mut visit).expect("readable");
+        let expected = wanted.iter().map(|key| table.find(key));
+        assert_eq!(found, expected.enumerate().collect::<Vec<_>>());
+    }
+}

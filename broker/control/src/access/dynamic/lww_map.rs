@@ -6,6 +6,7 @@
 //! The empty key holds a header that the map's owner defines. It is neither logged nor replicated.
 
 mod change_log;
+mod cursor;
 mod keys;
 
 use core::time::Duration;
@@ -29,6 +30,7 @@ use crate::rng::random_bytes;
 use crate::sync::locked;
 
 pub(crate) use self::change_log::RemoteChanges;
+pub(crate) use self::cursor::Cursor;
 pub(crate) use self::keys::ChangeLogId;
 
 /// How long a tombstone is kept. A node that was offline for longer resurrects the deleted key.
@@ -256,9 +258,11 @@ impl LwwMap {
     ) -> io::Result<isize> {
         let source = source.unwrap_or(clock.log);
         let mut delta = 0;
-        for change in changes {
+        // The table inserts runs of ascending keys fastest, so the three kinds of records are not interleaved.
+        let (mut versions, mut log) = (Batch::default(), Batch::default());
+        for (change, previous) in changes.iter().zip(self.versions_before(changes)?) {
             delta += isize::from(change.text.is_some());
-            if let Some(previous) = self.version(&change.key)? {
+            if let Some(previous) = previous {
                 delta -= isize::from(!previous.is_deleted);
                 batch.delete(log_key(previous.position));
                 if previous.is_deleted {
@@ -272,13 +276,15 @@ impl LwwMap {
                 position: clock.position,
                 is_deleted: change.text.is_none(),
             };
-            batch.put(version_key(&change.key), version.write());
-            batch.put(log_key(clock.position), [&source[..], &change.key].concat());
+            versions.put(version_key(&change.key), version.write());
+            log.put(log_key(clock.position), [&source[..], &change.key].concat());
             if version.is_deleted {
                 batch.put(tombstone_key(change.time, &change.key), Vec::new());
             }
             batch.0.push((change.key.clone(), change.text.clone()));
         }
+        batch.0.append(&mut versions.0);
+        batch.0.append(&mut log.0);
         Ok(delta)
     }
 
@@ -319,6 +325,25 @@ impl LwwMap {
     fn version(&self, key: &[u8]) -> io::Result<Option<KeyVersion>> {
         let version = self.find(&version_key(key))?;
         Ok(version.and_then(|version| KeyVersion::read(&version)))
+    }
+
+    /// The stored version of the key of each change.
+    fn versions_before(&self, changes: &[Change]) -> io::Result<Vec<Option<KeyVersion>>> {
+        self.versions(changes.iter().map(|change| &change.key))
+    }
+
+    fn versions<'a>(
+        &self,
+        keys: impl Iterator<Item = &'a Vec<u8>>,
+    ) -> io::Result<Vec<Option<KeyVersion>>> {
+        let keys: Vec<_> = keys.map(|key| version_key(key)).collect();
+        let keys: Vec<_> = keys.iter().map(Vec::as_slice).collect();
+        let mut versions = Vec::with_capacity(keys.len());
+        let found = self.table.find_each(&keys, &mut |_, version| {
+            versions.push(version.and_then(KeyVersion::read));
+            ControlFlow::Continue(())
+        });
+        found.map(|()| versions).map_err(io::Error::other)
     }
 
     fn lock_clock(&self) -> MutexGuard<'_, Clock> {

@@ -1,6 +1,5 @@
 //! Replication of a map through its change log.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
 
@@ -10,7 +9,7 @@ use tokio::sync::watch;
 
 use super::keys::{
     Batch, CLOCK, ChangeLogId, KeyVersion, READ_POSITION, TOMBSTONE, encode_clock, log_key,
-    read_position_key, split_log_entry,
+    read_position_key, split_log_entry, split_version_key, version_key,
 };
 use super::{Clock, HeaderFn, LwwMap, stamp};
 use crate::rng::random_bytes;
@@ -40,20 +39,19 @@ pub(crate) struct RemoteChanges {
 impl LwwMap {
     /// Keeps the newest change of each key, if it is newer than the local version. Drops changes with a reserved key or an
     /// impossible timestamp, which would corrupt the map.
-    pub(crate) fn newer(&self, changes: Vec<Change>) -> io::Result<Vec<Change>> {
-        let mut newer = BTreeMap::new();
-        for change in changes {
+    pub(crate) fn newer(&self, mut changes: Vec<Change>) -> io::Result<Vec<Change>> {
+        changes.retain(|change| {
             let is_data_key = change.key.first().is_some_and(|first| *first < TOMBSTONE);
-            if !is_data_key || change.time > TIME_MAX {
-                continue;
-            }
-            let version = self.version(&change.key)?.map(|version| version.stamp);
-            let version = version.max(newer.get(&change.key).map(stamp));
-            if version.is_none_or(|version| version < stamp(&change)) {
-                newer.insert(change.key.clone(), change);
-            }
-        }
-        Ok(newer.into_values().collect())
+            is_data_key && change.time <= TIME_MAX
+        });
+        changes.sort_by(|a, b| a.key.cmp(&b.key).then_with(|| stamp(b).cmp(&stamp(a))));
+        changes.dedup_by(|a, b| a.key == b.key);
+        let mut versions = self.versions_before(&changes)?.into_iter();
+        changes.retain(|change| {
+            let version = versions.next().flatten();
+            version.is_none_or(|version| version.stamp < stamp(change))
+        });
+        Ok(changes)
     }
 
     /// Applies a batch that [`Self::newer`] has filtered, and stores the read position.
@@ -140,25 +138,61 @@ impl LwwMap {
         self.table
             .walk(&log_key(position), &mut visit)
             .map_err(io::Error::other)?;
-        let (mut changes, mut bytes) = (Vec::new(), 0);
-        for (position, key) in found {
-            let Some(KeyVersion { stamp, .. }) = self.version(&key)? else {
-                continue;
-            };
-            let text = self.find(&key)?;
-            bytes += text.as_ref().map_or(0, Vec::len);
-            let LwwTimestamp { time, mark } = stamp;
-            changes.push(Change {
-                key,
-                text,
-                time,
-                mark,
-            });
-            if bytes >= BATCH_BYTES_MAX {
-                return Ok((position, changes));
-            }
+        let versions = self.versions(found.iter().map(|(_, key)| key))?;
+        let found = found.into_iter().zip(versions);
+        let (positions, found): (Vec<_>, Vec<_>) = found
+            .filter_map(|((position, key), version)| Some((position, (key, version?.stamp))))
+            .unzip();
+        let changes = self.with_values(found)?;
+        if changes.len() < positions.len() {
+            end = positions[changes.len() - 1];
         }
         Ok((end, changes))
+    }
+
+    /// Returns the latest changes of the next keys after `after`, deletions included. It is empty at the end of the map.
+    pub(super) fn changes_by_key(&self, after: &[u8]) -> io::Result<Vec<Change>> {
+        let _clock = self.lock_clock();
+        let mut found = Vec::new();
+        let mut visit = |key: &[u8], version: &[u8]| {
+            let Some(key) = split_version_key(key).filter(|_| found.len() < BATCH_CHANGES_MAX)
+            else {
+                return ControlFlow::Break(());
+            };
+            if let Some(version) = KeyVersion::read(version) {
+                found.push((key.to_vec(), version.stamp));
+            }
+            ControlFlow::Continue(())
+        };
+        self.table
+            .walk(&version_key(after), &mut visit)
+            .map_err(io::Error::other)?;
+        self.with_values(found)
+    }
+
+    /// Reads the values of as many of the keys as fit a batch, and at least one.
+    fn with_values(&self, found: Vec<(Vec<u8>, LwwTimestamp)>) -> io::Result<Vec<Change>> {
+        let keys: Vec<_> = found.iter().map(|(key, _)| key.as_slice()).collect();
+        let (mut values, mut bytes) = (Vec::new(), 0);
+        let mut visit = |_, value: Option<&[u8]>| {
+            bytes += value.map_or(0, <[u8]>::len);
+            values.push(value.map(<[u8]>::to_vec));
+            if bytes >= BATCH_BYTES_MAX {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        };
+        self.table
+            .find_each(&keys, &mut visit)
+            .map_err(io::Error::other)?;
+        let change = |((key, LwwTimestamp { time, mark }), text)| Change {
+            key,
+            text,
+            time,
+            mark,
+        };
+        Ok(found.into_iter().zip(values).map(change).collect())
     }
 
     /// The ID of this map's change log.

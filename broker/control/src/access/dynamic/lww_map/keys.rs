@@ -40,8 +40,7 @@ impl KeyVersion {
     pub(super) fn write(self) -> Vec<u8> {
         let LwwTimestamp { time, mark } = self.stamp;
         let numbers = [time, mark, self.position].map(u64::to_be_bytes);
-        let numbers = numbers.into_iter().flatten();
-        numbers.chain([u8::from(self.is_deleted)]).collect()
+        [numbers.as_flattened(), &[u8::from(self.is_deleted)]].concat()
     }
 
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
@@ -72,6 +71,10 @@ pub(super) fn log_key(position: u64) -> Vec<u8> {
 
 pub(super) fn version_key(key: &[u8]) -> Vec<u8> {
     [&[VERSION], key].concat()
+}
+
+pub(super) fn split_version_key(key: &[u8]) -> Option<&[u8]> {
+    key.strip_prefix(&[VERSION])
 }
 
 pub(super) fn read_position_key(log: &ChangeLogId) -> Vec<u8> {

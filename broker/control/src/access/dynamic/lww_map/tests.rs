@@ -271,3 +271,70 @@ fn invalid_remote_changes_are_dropped() {
     let newer = replica.map.newer(changes).expect("readable");
     assert_eq!(newer, [change(b"a", Some("3"), later + 1)]);
 }
+
+/// A map of three batches, whose log is not in key order.
+fn large_replica() -> MapReplica {
+    let replica = MapReplica::new();
+    let numbers = (0..3 * BATCH_CHANGES_MAX).rev();
+    let keys: Vec<_> = numbers.map(|number| format!("{number:04}")).collect();
+    let entries = keys.iter().map(|key| (key.as_bytes(), Some(&b"x"[..])));
+    replica
+        .map
+        .change(entries, &mut |_| HEADER.to_vec())
+        .expect("written");
+    replica
+}
+
+/// Replicates the cursor's next batch, and returns its keys.
+fn send(cursor: &mut Cursor, from: &LwwMap, to: &LwwMap) -> Option<Vec<Vec<u8>>> {
+    let changes = cursor.advance(from, &[to.log()]).expect("readable")?;
+    let keys = changes.iter().map(|change| change.key.clone()).collect();
+    let remote = RemoteChanges {
+        log: from.log(),
+        position: cursor.position(),
+        own: to.log(),
+        changes: to.newer(changes).expect("readable"),
+    };
+    to.merge(&remote, &mut |_| HEADER.to_vec())
+        .expect("written");
+    Some(keys)
+}
+
+#[test]
+fn a_bulk_copy_is_in_key_order_and_includes_deletions() {
+    let (old, new, mut cursor) = (large_replica(), MapReplica::new(), Cursor::at(0));
+    let stale = [(&b"0500"[..], Some(&b"stale"[..]))];
+    new.map
+        .bootstrap(stale, &mut |_| HEADER.to_vec())
+        .expect("written");
+    old.set("0500", None);
+    old.set("0600", Some(&"x".repeat(BATCH_BYTES_MAX)));
+    let batches: Vec<_> = core::iter::from_fn(|| send(&mut cursor, &old.map, &new.map)).collect();
+    assert!(batches[1..].concat().is_sorted());
+    assert_eq!(batches[1].len(), 601, "the large value ends its batch");
+    assert!(new.contents() == old.contents(), "the maps differ");
+    assert_eq!(new.pull(&old), 0, "the end of the log is stored");
+}
+
+#[test]
+fn a_bulk_copy_misses_nothing_wherever_it_is_interrupted_or_overtaken() {
+    for (batches, reconnects) in (1..=5).flat_map(|it| [(it, false), (it, true)]) {
+        let (old, new, mut cursor) = (large_replica(), MapReplica::new(), Cursor::at(0));
+        for _ in 0..batches {
+            send(&mut cursor, &old.map, &new.map).expect("the copy has not ended");
+        }
+        for (key, text) in [
+            ("0", Some("y")),
+            ("0001", None),
+            ("1500", Some("y")),
+            ("2999", None),
+        ] {
+            old.set(key, text);
+        }
+        if reconnects {
+            cursor = Cursor::at(new.map.read_position(&old.map.log()).expect("readable"));
+        }
+        while send(&mut cursor, &old.map, &new.map).is_some() {}
+        assert!(new.contents() == old.contents(), "{batches} {reconnects}");
+    }
+}
