@@ -17,13 +17,10 @@ use broker_consensus::{Consensus, Host, MapSettings, Peer, Settings, State};
 use cluster_link::{FeatureLevel, NodeId};
 use hyper::Request;
 
-use super::rpc::Rpc;
+use super::rpc::{CONSENSUS, Rpc};
 use super::{Cluster, ClusterError, ClusterView, ConfigGroup, MemberState};
 use crate::clock::wall_time;
 use crate::rng::random_bytes;
-
-/// The route for the requests of `broker_consensus`.
-const CONSENSUS: &str = "/node/consensus";
 
 /// The route that replies once a configuration version is applied, or with the reason why it is not.
 pub(crate) const APPLIED: &str = "/node/applied";

@@ -1,5 +1,7 @@
 //! Requests between nodes: HTTP/1.1 over connections that are authenticated and encrypted like all others between them.
 
+use core::mem;
+use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::io;
@@ -7,7 +9,8 @@ use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::body::Body;
-use cluster_link::NodeId;
+use cluster_link::link::{HistoryDecoder, HistoryEncoder};
+use cluster_link::{FeatureLevel, NodeId};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self as client, SendRequest};
 use hyper::server::conn::http1 as server;
@@ -25,6 +28,9 @@ use super::dial::HANDSHAKE_TIMEOUT;
 use super::handshake::{self, PeerConnection, Purpose};
 use super::nodes::Nodes;
 use crate::sync::locked;
+
+/// The route for the requests of `broker_consensus`.
+pub(super) const CONSENSUS: &str = "/node/consensus";
 
 /// Idle connections to one node, which can get three periodic requests at once. Full: another is closed.
 const IDLE_MAX: usize = 4;
@@ -50,6 +56,25 @@ pub(super) struct Rpc {
 struct Connection {
     sender: SendRequest<Body>,
     is_tls: bool,
+    compression: Compression,
+}
+
+/// Whether a connection compresses its current request or response.
+///
+/// Only those of [`CONSENSUS`] are: they repeat several times a second. Others mix credentials with text that a caller of
+/// the API chooses, so their compressed length could reveal the credentials.
+#[derive(Clone, Debug, Default)]
+struct Compression(Arc<AtomicBool>);
+
+impl Compression {
+    fn choose<B>(&self, request: &Request<B>) {
+        self.0
+            .store(request.uri().path() == CONSENSUS, Ordering::Relaxed);
+    }
+
+    fn is_on(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 impl Rpc {
@@ -69,6 +94,7 @@ impl Rpc {
         } else {
             timeout(HANDSHAKE_TIMEOUT, self.connect(node)).await??
         };
+        connection.compression.choose(&request);
         let response = connection.sender.send_request(request).await;
         let response = response.map_err(io::Error::other)?;
         let rpc = Arc::clone(self);
@@ -115,24 +141,34 @@ impl Rpc {
             }
             error
         })?;
-        let is_tls = peer.is_tls();
-        let stream = TokioIo::new(plaintext(peer, Arc::clone(&self.nodes)));
+        let (is_tls, compression) = (peer.is_tls(), Compression::default());
+        let stream = TokioIo::new(plaintext(
+            peer,
+            Arc::clone(&self.nodes),
+            compression.clone(),
+        ));
         let (mut sender, connection) = client::handshake(stream).await.map_err(io::Error::other)?;
         // The sender of the request also gets any error.
         tokio::spawn(async { _ = connection.await });
         sender.ready().await.map_err(io::Error::other)?;
-        Ok(Connection { sender, is_tls })
+        Ok(Connection {
+            sender,
+            is_tls,
+            compression,
+        })
     }
 }
 
 /// Answers the requests of the node at the other end, until it closes the connection.
 pub(super) async fn serve(peer: PeerConnection, nodes: Arc<Nodes>, router: Router) {
+    let compression = Compression::default();
+    let stream = TokioIo::new(plaintext(peer, nodes, compression.clone()));
     let service = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: Request<Incoming>| {
+        compression.choose(&request);
         request.extensions_mut().insert(FromNode);
         service.call(request)
     });
-    let stream = TokioIo::new(plaintext(peer, nodes));
     // The other node handles connection errors.
     _ = server::Builder::new()
         .serve_connection(stream, service)
@@ -140,9 +176,12 @@ pub(super) async fn serve(peer: PeerConnection, nodes: Arc<Nodes>, router: Route
 }
 
 /// The decrypted stream of a connection. It ends when this node leaves the cluster, or the other is too old for it.
-fn plaintext(peer: PeerConnection, nodes: Arc<Nodes>) -> DuplexStream {
+fn plaintext(peer: PeerConnection, nodes: Arc<Nodes>, compression: Compression) -> DuplexStream {
     let (outer, inner) = tokio::io::duplex(BUFFER_BYTES);
     let levels = peer.identity.levels;
+    let has_blocks = [levels.unwrap_or_default(), nodes.own.level.levels()]
+        .iter()
+        .all(|it| it.supported >= FeatureLevel::COMPRESSED_REQUESTS);
     let (mut socket, stream) = peer.into_parts();
     // Without it, a slow download is cut off sooner.
     _ = SockRef::from(&socket).set_tcp_user_timeout(Some(UNREAD_TIME));
@@ -153,10 +192,17 @@ fn plaintext(peer: PeerConnection, nodes: Arc<Nodes>) -> DuplexStream {
             (socket.split(), tokio::io::split(inner));
         let receive = async {
             let (mut sealed, mut plain) = (Vec::with_capacity(BUFFER_BYTES), Vec::new());
+            let mut decoder = HistoryDecoder::default();
             while from_node.read_buf(&mut sealed).await? > 0 {
                 stream()
                     .open(&sealed, &mut plain)
                     .map_err(io::Error::other)?;
+                if has_blocks {
+                    let blocks = mem::take(&mut plain);
+                    decoder
+                        .decode(&blocks, &mut plain)
+                        .map_err(io::Error::other)?;
+                }
                 to_here.write_all(&plain).await?;
                 sealed.clear();
                 plain.clear();
@@ -165,8 +211,14 @@ fn plaintext(peer: PeerConnection, nodes: Arc<Nodes>) -> DuplexStream {
         };
         let send = async {
             let (mut plain, mut sealed) = (Vec::with_capacity(BUFFER_BYTES), Vec::new());
+            let mut encoder = HistoryEncoder::default();
             while from_here.read_buf(&mut plain).await? > 0 {
-                stream().seal_with(&mut sealed, |out| out.append(&mut plain));
+                stream().seal_with(&mut sealed, |out| match (has_blocks, compression.is_on()) {
+                    (true, true) => encoder.compress(&plain, out),
+                    (true, false) => HistoryEncoder::bypass(&plain, out),
+                    (false, _) => out.extend_from_slice(&plain),
+                });
+                plain.clear();
                 to_node.write_all(&sealed).await?;
                 sealed.clear();
             }
