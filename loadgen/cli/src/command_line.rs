@@ -83,6 +83,8 @@ Exit codes: 0 success, 1 could not run, 2 the broker violated a guarantee,
 pub(crate) enum Command {
     #[command(flatten)]
     Scenario(Box<Scenario>),
+    /// Add the reports of a commit to a history, and write a page with charts and ratios by commit
+    History(HistoryArguments),
     /// List the built-in scenario files
     List,
     /// Create a network device that emulates a lossy link back to this machine, for any transport; SIGUSR1 begins or ends an outage
@@ -96,6 +98,26 @@ pub(crate) enum Command {
     /// A worker process of a multi-process run, controlled by its parent.
     #[command(hide = true)]
     Worker,
+}
+
+/// Arguments of `history`.
+#[derive(Debug, Args)]
+pub(crate) struct HistoryArguments {
+    /// Reports of runs and searches, whose --name is the broker; the first run's is compared with the others
+    #[arg(required = true, value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
+    /// The commit or version that was measured
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) commit: String,
+    /// A line for the top of the page, such as the version of a broker; repeatable
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) note: Vec<String>,
+    /// The history to extend or create
+    #[arg(long, value_name = "FILE", default_value = "history.json")]
+    pub(crate) json: PathBuf,
+    /// The page to write
+    #[arg(long, value_name = "FILE", default_value = "history.html")]
+    pub(crate) html: PathBuf,
 }
 
 /// Arguments of `report`.

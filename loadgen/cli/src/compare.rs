@@ -2,16 +2,17 @@
 
 use std::fs;
 use std::io::{self, Write as _};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
-use loadgen_report::{Report, Search, SearchPage};
+use loadgen_report::{Benchmark, Report, Search, SearchPage};
 
 use crate::command_line::ReportArguments;
 
-/// Shows one report, or compares several.
-pub(crate) fn report(of: &ReportArguments) -> anyhow::Result<()> {
+/// Reads the reports of runs and of searches.
+pub(crate) fn read(files: &[PathBuf]) -> anyhow::Result<Benchmark> {
     let (mut reports, mut searches) = (Vec::new(), Vec::new());
-    for path in &of.files {
+    for path in files {
         let context = || format!("read {}", path.display());
         let text = fs::read_to_string(path).with_context(context)?;
         match Search::from_json(&text).with_context(context)? {
@@ -19,6 +20,12 @@ pub(crate) fn report(of: &ReportArguments) -> anyhow::Result<()> {
             None => reports.push(Report::from_json(&text).with_context(context)?),
         }
     }
+    Ok(Benchmark { reports, searches })
+}
+
+/// Shows one report, or compares several.
+pub(crate) fn report(of: &ReportArguments) -> anyhow::Result<()> {
+    let Benchmark { reports, searches } = read(&of.files)?;
     ensure!(
         reports.is_empty() || searches.is_empty(),
         "a search cannot be compared with a single run"

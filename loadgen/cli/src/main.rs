@@ -12,10 +12,12 @@ mod built_in;
 mod command_line;
 mod compare;
 mod exit_code;
+mod history;
 mod interval;
 mod live_metrics;
 mod log_folder;
 mod output;
+mod parts;
 mod progress;
 mod relay;
 mod run;
@@ -50,6 +52,7 @@ fn main() -> ExitCode {
 
 fn command(command: Command) -> anyhow::Result<ExitCode> {
     match command {
+        Command::History(arguments) => history::history(&arguments)?,
         Command::List => built_in::list(&mut io::stdout().lock())?,
         Command::Link(arguments) => relay::link(&arguments)?,
         Command::Relay(arguments) => relay::relay(&arguments)?,

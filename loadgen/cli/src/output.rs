@@ -84,7 +84,7 @@ fn check_writable(path: &Path) -> io::Result<()> {
     before.map_or_else(|_| fs::remove_file(fs::canonicalize(path)?), |_| Ok(()))
 }
 
-fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
+pub(crate) fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
     replace(path, text).with_context(|| format!("write {}", path.display()))
 }
 

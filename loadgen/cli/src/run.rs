@@ -14,6 +14,7 @@ use crate::exit_code::{LIMITED, THRESHOLD_MISSED, VIOLATED};
 use crate::live_metrics::LiveMetrics;
 use crate::log_folder::LogFolder;
 use crate::output;
+use crate::parts;
 use crate::progress::Progress;
 use crate::relay;
 use crate::scenario;
@@ -23,8 +24,10 @@ use crate::signals;
 pub(crate) fn run(chosen: &Scenario) -> anyhow::Result<ExitCode> {
     let run_options = chosen.run_options();
     let mut plan = scenario::plan(chosen)?;
-    output::prepare(run_options.output)?;
     let _relays = relay::insert_relays(&mut plan, &run_options.broker.link)?;
+    let Some(mut parts) = parts::join(&plan, run_options)? else {
+        return Ok(ExitCode::SUCCESS);
+    };
     let id = new_id();
     let run = describe::run(&plan, id, run_options.generator);
     let comment = format!("loadgen {}, run {}", run.scenario, run.id);
@@ -47,7 +50,15 @@ pub(crate) fn run(chosen: &Scenario) -> anyhow::Result<ExitCode> {
         }
     };
     let execution = execution(run_options);
-    let report = loadgen_engine::execute(plan, id, run, &execution, &controls, &mut observe);
+    let report = loadgen_engine::execute(
+        plan,
+        id,
+        run,
+        &execution,
+        &mut parts,
+        &controls,
+        &mut observe,
+    );
     progress.clear();
     let mut report = report?;
     report.judge();
@@ -74,6 +85,7 @@ pub(crate) fn execution(run_options: SharedOptions<'_>) -> Execution {
         processes,
         ref cpus,
         io,
+        ..
     } = *run_options.generator;
     Execution {
         threads,

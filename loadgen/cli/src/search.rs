@@ -6,6 +6,7 @@
 
 mod watchdog;
 
+use std::cell::RefCell;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +14,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use loadgen_engine::{Controls, Execution, IntervalUpdate, RunError};
+use loadgen_engine::{Controls, Execution, IntervalUpdate, RemoteParts, RunError};
 use loadgen_plan::search::{Bisection, RateKind, SearchPlans, Trial};
 use loadgen_plan::{Plan, RunId};
 use loadgen_report::units::Unit;
@@ -23,7 +24,7 @@ use crate::command_line::{SearchArguments, SharedOptions};
 use crate::exit_code::{LIMITED, THRESHOLD_MISSED, VIOLATED};
 use crate::progress::Progress;
 use crate::run::{self, describe};
-use crate::{output, relay, scenario, signals};
+use crate::{output, parts, relay, scenario, signals};
 use watchdog::Watchdog;
 
 const DEFAULT_BOUND: LatencyBound = LatencyBound {
@@ -47,6 +48,7 @@ const OVERRUN_SLACK_S: f64 = 0.1;
 /// A search in progress.
 struct Searcher<'a> {
     plans: SearchPlans,
+    parts: RefCell<RemoteParts>,
     search: Search,
     options: SharedOptions<'a>,
     recovery_timeout: Duration,
@@ -71,7 +73,6 @@ pub(crate) fn search(of: &SearchArguments) -> anyhow::Result<ExitCode> {
         "--min-capacity is above --max-rate"
     );
     let mut plan = scenario::plan(&of.scenario)?;
-    output::prepare(options.output)?;
     let brokers = plan
         .target
         .brokers
@@ -80,7 +81,11 @@ pub(crate) fn search(of: &SearchArguments) -> anyhow::Result<ExitCode> {
         .collect();
     let _relays = relay::insert_relays(&mut plan, &options.broker.link)?;
     let run = describe::run(&plan, run::new_id(), options.generator);
-    let plans = SearchPlans::new(plan)?;
+    let plans = SearchPlans::new(plan.clone())?;
+    let Some(parts) = parts::join(&plan, options)? else {
+        return Ok(ExitCode::SUCCESS);
+    };
+    drop(plan);
     let unit = match plans.kind() {
         RateKind::Messages => RateUnit::Messages,
         RateKind::Connections => RateUnit::Connections,
@@ -92,6 +97,7 @@ pub(crate) fn search(of: &SearchArguments) -> anyhow::Result<ExitCode> {
     (search.brokers, search.min_capacity_per_s) = (brokers, of.min_capacity);
     let mut searcher = Searcher {
         plans,
+        parts: RefCell::new(parts),
         search,
         options,
         recovery_timeout: of.recovery_timeout,
@@ -316,8 +322,9 @@ impl Searcher<'_> {
             ..run::execution(self.options)
         };
         let run = describe::run(&plan, id, self.options.generator);
+        let parts = &mut self.parts.borrow_mut();
         let mut report =
-            loadgen_engine::execute(plan, id, run, &execution, controls, &mut observe)?;
+            loadgen_engine::execute(plan, id, run, &execution, parts, controls, &mut observe)?;
         report.judge();
         Ok((report, watchdog))
     }

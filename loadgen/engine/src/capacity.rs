@@ -9,19 +9,20 @@ use crate::run_error::RunError;
 /// Size of the default ephemeral port range on Linux.
 const DEFAULT_PORTS: u64 = 28_232;
 
-/// Checks that `processes` can hold all connections of `plan`, and raises the limit on open files.
+/// Checks that `processes` can hold the connections of one of the `parts` of `plan`,
+/// and raises the limit on open files.
 ///
 /// # Errors
 ///
 /// [`RunError::OpenFiles`] or [`RunError::Ports`], with what to do about it.
-pub(crate) fn check(plan: &Plan, processes: u16) -> Result<(), RunError> {
+pub(crate) fn check(plan: &Plan, processes: u16, parts: u16) -> Result<(), RunError> {
     // Any number of QUIC connections share a few files and ports.
     if plan.target.transport.quic {
         return Ok(());
     }
     let files = shard_uring::raise_open_files();
     let files = files.map_err(|error| RunError::Machine(error.to_string()))?;
-    let clients = u64::from(plan.clients());
+    let clients = u64::from(plan.clients()).div_ceil(parts.into());
     check_files(clients, processes, files.connections, files.limit)?;
     let brokers = plan.target.brokers.len().max(1) as u64;
     let sources = plan.target.sources.map_or(1, |range| range.count().into());

@@ -1,22 +1,37 @@
 //! Monotonic and CPU-time clocks.
 
 use std::fs;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, clock_getcpuclockid, clock_gettime};
 use nix::unistd::Pid;
 use wire_message::Instant;
 
-/// Reads `CLOCK_MONOTONIC`, whose timestamps are comparable between processes on one machine.
+/// The coordinator's monotonic clock minus this machine's.
+static OFFSET_NS: AtomicI64 = AtomicI64::new(0);
+
+/// The time on the coordinator's clock, which is comparable between all workers of a run.
 pub(crate) fn now() -> Instant {
-    Instant::from_nanos(read(ClockId::CLOCK_MONOTONIC))
+    Instant::from_nanos(monotonic_ns().saturating_add_signed(OFFSET_NS.load(Ordering::Relaxed)))
+}
+
+/// Reads `CLOCK_MONOTONIC`, which all processes of one machine share.
+pub(crate) fn monotonic_ns() -> u64 {
+    read(ClockId::CLOCK_MONOTONIC)
+}
+
+/// Aligns [`now`] with a coordinator on another machine. No worker may be running.
+pub(crate) fn set_offset(offset_ns: i64) {
+    OFFSET_NS.store(offset_ns, Ordering::Relaxed);
 }
 
 /// The standard library instant that corresponds to [`Instant::ZERO`].
 pub(crate) fn start() -> std::time::Instant {
     let since = now().since(Instant::ZERO);
     let now = std::time::Instant::now();
-    now.checked_sub(since).expect("both clocks start at boot")
+    now.checked_sub(since)
+        .expect("on Linux, an instant may precede the boot")
 }
 
 /// Nanoseconds of CPU that the calling thread has used.

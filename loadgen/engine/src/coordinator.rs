@@ -20,6 +20,7 @@ use crate::limits::{REPLY_TIMEOUT, START_DELAY, TIMEOUT_PER_CLIENT};
 use crate::message::{Command, Notice, Setup};
 use crate::monitor::{Memory, ProcessMonitor, Usage};
 use crate::packet_drops::packet_drops;
+use crate::parts::RemoteParts;
 use crate::run_error::RunError;
 use crate::worker_set::WorkerSet;
 
@@ -36,25 +37,19 @@ pub fn execute(
     id: RunId,
     run: Run,
     execution: &Execution,
+    parts: &mut RemoteParts,
     controls: &Controls,
     observe: &mut dyn FnMut(&IntervalUpdate<'_>),
 ) -> Result<Report, RunError> {
-    capacity::check(&plan, execution.processes)?;
+    let remote_parts = parts.count();
+    let setup = Setup::new(plan, id, execution, 0, remote_parts + 1)?;
+    let (plan, processes) = (Arc::clone(&setup.plan), setup.workers / setup.threads);
+    capacity::check(&plan, execution.processes, remote_parts + 1)?;
     let audience = Arc::new(Audience::new(&plan, id)?);
-    audience.check_loops(&plan, execution.threads, execution.processes)?;
-    let plan = Arc::new(plan);
-    let setup = Setup {
-        plan: Arc::clone(&plan),
-        run: id,
-        threads: execution.threads,
-        first: 0,
-        workers: execution.threads * execution.processes,
-        cpus: execution.cpus.clone(),
-        io: execution.io,
-    };
+    audience.check_loops(&plan, execution.threads, processes)?;
     let monitor = ProcessMonitor::new(&execution.broker_pids)
         .map_err(|(pid, error)| RunError::Monitor { pid, error })?;
-    let worker_set = WorkerSet::start(&setup, &audience, execution.processes)?;
+    let worker_set = WorkerSet::start(&setup, &audience, execution.processes, parts)?;
     let mut coordinator = Coordinator {
         plan,
         audience,
@@ -75,15 +70,33 @@ pub fn execute(
         cpu_ns: 0,
     };
     let report = coordinator.run_stages(run);
-    coordinator.worker_set.end();
-    report
+    // A search continues after a step in which the broker was unreachable.
+    if !matches!(report, Ok(_) | Err(RunError::NoConnection { .. })) {
+        coordinator.worker_set.abort();
+        return report;
+    }
+    let remote = coordinator.worker_set.end()?;
+    let mut report = report?;
+    report.run.clock_error_ns = remote.clock_error_ns;
+    warn_of_drops(&mut report, "another part", remote.drops);
+    Ok(report)
+}
+
+fn warn_of_drops(report: &mut Report, machine: &str, drops: u64) {
+    if drops > 0 {
+        report.generator_limited = true;
+        report.warnings.push(format!(
+            "{machine} dropped {drops} packets from its input backlog, which stops connections for \
+             200 ms or more: raise net.core.netdev_max_backlog"
+        ));
+    }
 }
 
 /// State of a run in progress.
 struct Coordinator<'a> {
     plan: Arc<Plan>,
     audience: Arc<Audience>,
-    worker_set: WorkerSet,
+    worker_set: WorkerSet<'a>,
     monitor: ProcessMonitor,
     execution: &'a Execution,
     controls: &'a Controls,
@@ -290,14 +303,7 @@ impl Coordinator<'_> {
     fn add_warnings(&self, report: &mut Report, errors: &ErrorCounts) {
         let Checks { lost, .. } = report.checks;
         report.warnings.extend(self.warnings.iter().cloned());
-        let drops = self.dropped();
-        if drops > 0 {
-            report.generator_limited = true;
-            report.warnings.push(format!(
-                "this machine dropped {drops} packets from its input backlog, which stops connections for \
-                 200 ms or more: raise net.core.netdev_max_backlog"
-            ));
-        }
+        warn_of_drops(report, "this machine", self.dropped());
         for (text, times) in errors.list() {
             report.warnings.push(format!("{text} ({times} times)"));
         }

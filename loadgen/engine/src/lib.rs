@@ -4,7 +4,7 @@
 //! drives its own `io_uring` (`shard/uring`) and a [`ClientPool`](loadgen_work::ClientPool). With
 //! epoll, the same loop runs without glommio. In a multi-process run, workers live in child
 //! processes that run [`serve_parent`] and exchange JSON over pipes. All MQTT logic and
-//! verification is in the pool.
+//! verification is in the pool. [`RemoteParts`] adds workers on other machines.
 //!
 //! Invariants: a worker blocks only in its ring; all workers sample at the same interval and stage
 //! boundaries; a worker failure ends the run; children exit with their parent.
@@ -24,6 +24,7 @@ mod mailbox;
 mod message;
 mod monitor;
 mod packet_drops;
+mod parts;
 mod quic;
 mod relay;
 mod run_error;
@@ -38,6 +39,7 @@ pub use coordinator::execute;
 pub use execution::{Controls, Execution, IntervalUpdate};
 pub use io::Io;
 pub use machine::describe_machine;
+pub use parts::{Part, RemoteParts, serve_coordinator};
 pub use relay::{LinkEmulator, LinkSettings, Relay};
 pub use run_error::RunError;
 pub use transport::TransportError;

@@ -49,6 +49,27 @@ pub(crate) const TIMEOUT_PER_CLIENT: Duration = Duration::from_millis(1);
 /// How long child processes may take to end. Full: they are killed.
 pub(crate) const CHILD_END_MAX: Duration = Duration::from_secs(5);
 
+/// Polling interval while the parts of a run wait for each other.
+pub(crate) const JOIN_POLL: Duration = Duration::from_millis(100);
+
+/// How long a part may take to connect, or to introduce itself. Full: the connection is closed.
+pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Bytes of a part's introduction. Full: the connection is closed.
+pub(crate) const HELLO_BYTES_MAX: u64 = 1 << 20;
+
+/// Bytes of any other message between parts; the largest has a worker's totals. Full: the run fails.
+pub(crate) const PART_MESSAGE_BYTES_MAX: u64 = 1 << 32;
+
+/// Seconds between TCP keepalive probes on an idle connection between parts.
+pub(crate) const PART_KEEPALIVE_S: u32 = 5;
+
+/// Milliseconds that the machine of another part may be unreachable. Full: the run fails.
+pub(crate) const PART_SILENCE_MS: u32 = 30_000;
+
+/// Round trips per measurement of a part's clock.
+pub(crate) const CLOCK_PROBES: u32 = 32;
+
 /// How far in advance workers are notified of an interval boundary.
 pub(crate) const COMMAND_LEAD: Duration = Duration::from_millis(3);
 

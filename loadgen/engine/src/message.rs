@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-use loadgen_plan::{Plan, RunId};
+use loadgen_plan::{Partition, Plan, RunId};
 use loadgen_work::{Progress, Sample, Totals, Uncertain};
 use serde::{Deserialize, Serialize};
 
-/// A command to a worker. Times are `CLOCK_MONOTONIC` nanoseconds; a past time means immediately.
+use crate::execution::Execution;
+use crate::run_error::RunError;
+
+/// A command to a worker. Times are nanoseconds of the coordinator's clock; a past time means immediately.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) enum Command {
     /// Requests [`Notice::WorkerTotals`], given the uncertain messages of all workers.
@@ -78,4 +81,36 @@ pub(crate) struct Setup {
     /// CPUs to pin workers to, round-robin; empty disables pinning.
     pub(crate) cpus: Vec<usize>,
     pub(crate) io: crate::Io,
+    /// The coordinator's clock minus this machine's.
+    pub(crate) clock_offset_ns: i64,
+}
+
+impl Setup {
+    /// The setup of the first process of `part`, which is one of `parts`.
+    pub(crate) fn new(
+        mut plan: Plan,
+        run: RunId,
+        execution: &Execution,
+        part: u16,
+        parts: u16,
+    ) -> Result<Self, RunError> {
+        let workers_per_part = execution.threads * execution.processes;
+        let too_many =
+            || RunError::Parts(format!("all parts together may have {} threads", u16::MAX));
+        let workers = workers_per_part.checked_mul(parts).ok_or_else(too_many)?;
+        plan.target.partition = (parts > 1).then_some(Partition {
+            parts,
+            workers_per_part,
+        });
+        Ok(Self {
+            plan: Arc::new(plan),
+            run,
+            threads: execution.threads,
+            first: part * workers_per_part,
+            workers,
+            cpus: execution.cpus.clone(),
+            io: execution.io,
+            clock_offset_ns: 0,
+        })
+    }
 }

@@ -38,6 +38,8 @@ pub enum RunError {
     Worker(String),
     #[error("a process of the run failed: {0}")]
     Process(String),
+    #[error("{0}")]
+    Parts(String),
     #[error("no client could connect to {broker}: {reason}")]
     NoConnection { broker: String, reason: String },
     #[error("monitor process {pid}: {error}")]

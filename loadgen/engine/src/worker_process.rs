@@ -7,6 +7,7 @@ use std::thread;
 
 use loadgen_plan::Audience;
 
+use crate::clock;
 use crate::message::{Command, Notice, Setup};
 use crate::run_error::RunError;
 use crate::worker_set::Threads;
@@ -26,6 +27,7 @@ pub fn serve_parent() -> Result<(), RunError> {
     let first = line().unwrap_or_default();
     let setup = serde_json::from_str::<Setup>(&first);
     let setup = setup.map_err(|error| RunError::Process(format!("read the setup: {error}")))?;
+    clock::set_offset(setup.clock_offset_ns);
     let (sender, notices) = channel();
     let builder = thread::Builder::new().name("notices".to_owned());
     let writer = builder.spawn(move || {

@@ -4,7 +4,7 @@ mod children;
 mod threads;
 
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 
 use loadgen_plan::Audience;
 use wire_message::Instant;
@@ -12,37 +12,40 @@ use wire_message::Instant;
 use crate::clock;
 use crate::limits::{START_MAX, TIMEOUT_PER_CLIENT};
 use crate::message::{Command, Notice, Setup};
+use crate::parts::{RemoteFindings, RemoteParts};
 use crate::run_error::RunError;
 
 use children::Children;
 pub(crate) use threads::Threads;
 
-/// The workers of a run, in this process or in children of it.
-pub(crate) struct WorkerSet {
+/// The workers of a run, in this process, in children of it, or on other machines.
+pub(crate) struct WorkerSet<'a> {
+    parts: &'a mut RemoteParts,
     hosting: Hosting,
     notices: Receiver<(u16, Notice)>,
     workers: u16,
 }
 
-enum Hosting {
+/// The workers of this machine.
+pub(crate) enum Hosting {
     Children(Children),
     Threads(Threads),
 }
 
-impl WorkerSet {
-    /// Starts `processes` with the threads of `setup` each, and waits until all are ready.
+impl<'a> WorkerSet<'a> {
+    /// Starts `processes` with the threads of `setup` each, here and in the other `parts`, and
+    /// waits until all are ready.
     pub(crate) fn start(
         setup: &Setup,
         audience: &Arc<Audience>,
         processes: u16,
+        parts: &'a mut RemoteParts,
     ) -> Result<Self, RunError> {
         let (sender, notices) = channel();
-        let hosting = if processes > 1 {
-            Hosting::Children(Children::start(setup, processes, &sender)?)
-        } else {
-            Hosting::Threads(Threads::start(setup, audience, &sender)?)
-        };
+        parts.start(setup, &sender)?;
+        let hosting = Hosting::start(setup, audience, processes, &sender)?;
         let mut worker_set = Self {
+            parts,
             hosting,
             notices,
             workers: setup.workers,
@@ -67,13 +70,8 @@ impl WorkerSet {
 
     /// Sends `command` to every worker.
     pub(crate) fn broadcast(&mut self, command: &Command) -> Result<(), RunError> {
-        match &mut self.hosting {
-            Hosting::Children(children) => children.broadcast(command),
-            Hosting::Threads(threads) => {
-                threads.broadcast(command);
-                Ok(())
-            }
-        }
+        self.parts.broadcast(command);
+        self.hosting.broadcast(command)
     }
 
     /// Waits for the next notice; `None` if `deadline` passes first.
@@ -103,12 +101,49 @@ impl WorkerSet {
     }
 
     /// Ends all workers and waits for them.
+    pub(crate) fn end(self) -> Result<RemoteFindings, RunError> {
+        self.parts.broadcast(&Command::End);
+        self.hosting.end();
+        self.parts.finish()
+    }
+
+    /// Ends the workers of this machine after a failure. The other parts exit with this process.
+    pub(crate) fn abort(self) {
+        self.hosting.end();
+    }
+}
+
+impl Hosting {
+    pub(crate) fn start(
+        setup: &Setup,
+        audience: &Arc<Audience>,
+        processes: u16,
+        notices: &Sender<(u16, Notice)>,
+    ) -> Result<Self, RunError> {
+        if processes > 1 {
+            Children::start(setup, processes, notices).map(Self::Children)
+        } else {
+            Threads::start(setup, audience, notices).map(Self::Threads)
+        }
+    }
+
+    pub(crate) fn broadcast(&mut self, command: &Command) -> Result<(), RunError> {
+        match self {
+            Self::Children(children) => children.broadcast(command),
+            Self::Threads(threads) => {
+                threads.broadcast(command);
+                Ok(())
+            }
+        }
+    }
+
+    /// Ends the workers and waits for them.
     pub(crate) fn end(mut self) {
         // Sending fails only if a worker has already exited.
         _ = self.broadcast(&Command::End);
-        match self.hosting {
-            Hosting::Children(children) => children.join(),
-            Hosting::Threads(threads) => threads.join(),
+        match self {
+            Self::Children(children) => children.join(),
+            Self::Threads(threads) => threads.join(),
         }
     }
 }

@@ -40,7 +40,7 @@ pub enum PlanError {
     Overlap { client: u32, stream: u32 },
     #[error(
         "group `{group}` publishes with a window, but its subscribers are in several processes; \
-         use --rate, or --threads instead of --processes"
+         use --rate, or --threads instead of --processes or --part"
     )]
     LoopSpansProcesses { group: String },
     #[error("group `{group}`: {error}")]

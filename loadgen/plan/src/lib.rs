@@ -52,4 +52,4 @@ pub use size::{Size, SizeError};
 pub use source_range::{SourceRange, SourceRangeError};
 pub use template::{Template, TemplateContext, TemplateError};
 pub use transport::{Identity, Tls, TlsVersion, Transport, TransportChoices, TransportError};
-pub use worker::Worker;
+pub use worker::{Partition, Worker};

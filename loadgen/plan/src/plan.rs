@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Group, Identity, RunId, SourceRange, TemplateContext, Transport};
+use crate::{Group, Identity, Partition, RunId, SourceRange, TemplateContext, Transport};
 
 /// The client groups and stages of a run.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
@@ -40,6 +40,8 @@ pub struct Target {
     pub sources: Option<SourceRange>,
     /// No MQTT handshake: the other side is a relay that only moves bytes.
     pub raw: bool,
+    /// Set if the run spans machines, so that each of them uses all its addresses.
+    pub partition: Option<Partition>,
 }
 
 impl Target {
@@ -50,7 +52,7 @@ impl Target {
     /// If there are no brokers, which validation rules out.
     #[must_use]
     pub fn broker_of(&self, number: u32) -> usize {
-        number as usize % self.brokers.len()
+        self.turn_of(number) as usize % self.brokers.len()
     }
 
     /// Source address for client `number`, if configured. It advances after each round over the
@@ -58,8 +60,12 @@ impl Target {
     #[must_use]
     pub fn source_of(&self, number: u32) -> Option<Ipv4Addr> {
         let brokers = u32::try_from(self.brokers.len()).unwrap_or(u32::MAX);
-        let turn = number / brokers.max(1);
+        let turn = self.turn_of(number) / brokers.max(1);
         self.sources.map(|range| range.address(turn))
+    }
+
+    fn turn_of(&self, number: u32) -> u32 {
+        self.partition.map_or(number, |it| it.compact(number))
     }
 }
 
@@ -253,7 +259,7 @@ mod tests {
 
     #[test]
     fn clients_use_every_pair_of_addresses() {
-        let target = Target {
+        let mut target = Target {
             brokers: ["127.0.0.1:1883", "127.0.0.2:1883"]
                 .map(|address| address.parse().expect("an address"))
                 .to_vec(),
@@ -262,6 +268,14 @@ mod tests {
         };
         let pairs = (0..4).map(|number| (target.broker_of(number), target.source_of(number)));
         assert_eq!(pairs.collect::<BTreeSet<_>>().len(), 4);
+
+        target.partition = Some(Partition {
+            parts: 4,
+            workers_per_part: 1,
+        });
+        let pairs =
+            [1, 5, 9, 13].map(|number| (target.broker_of(number), target.source_of(number)));
+        assert_eq!(BTreeSet::from(pairs).len(), 4);
     }
 
     #[test]

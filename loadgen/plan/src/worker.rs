@@ -54,6 +54,23 @@ impl Worker {
     }
 }
 
+/// How the workers of a run are divided among machines, in equal and contiguous ranges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub struct Partition {
+    /// The number of machines; at least 1.
+    pub parts: u16,
+    /// The workers of each; at least 1.
+    pub workers_per_part: u16,
+}
+
+impl Partition {
+    /// Renumbers the clients of one part without the gaps that the other parts leave.
+    pub(crate) fn compact(self, number: u32) -> u32 {
+        let workers = u32::from(self.workers_per_part);
+        number / (workers * u32::from(self.parts)) * workers + number % workers
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,6 +3,7 @@
 mod axis;
 mod downsample;
 pub(crate) mod percentiles;
+pub(crate) mod ratios;
 mod svg;
 pub(crate) mod throughput;
 pub(crate) mod time_series;
@@ -60,6 +61,11 @@ struct Band {
 }
 
 impl Chart {
+    /// Renames the chart, for a page with several of its kind.
+    pub(crate) fn with_id(self, id: String) -> Self {
+        Self { id, ..self }
+    }
+
     /// The tooltip areas as start, sampled x and end.
     fn tooltip_ranges(&self) -> Vec<(f64, f64, f64)> {
         let step = |count: usize| count.div_ceil(limits::TOOLTIPS).max(1);

@@ -18,6 +18,7 @@ pub fn html(report: &Report) -> String {
     document.paragraph(report.meaning());
     document.code(run.shell_command());
     document.paragraph(&run.transport);
+    document.paragraph(run.describe_parts());
     document.list(run.groups.iter().map(Group::describe));
     let (violations, warnings) = (report.checks.violations.clone(), report.warnings.clone());
     document.push(Block::Problems(Verdict::Violated, "Violations", violations));

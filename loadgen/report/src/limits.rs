@@ -15,6 +15,9 @@ pub(crate) const STAGES: usize = 16;
 /// Characters of external text per summary line. Full: truncated with an ellipsis.
 pub(crate) const LINE_CHARACTERS: usize = 160;
 
+/// Commits in a history. Full: the oldest is removed.
+pub(crate) const COMMITS: usize = 200;
+
 /// Ticks per axis. Full: further ticks are omitted.
 pub(crate) const TICKS: usize = 60;
 

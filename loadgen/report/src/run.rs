@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::units::{bytes, count, utc};
+use crate::units::{bytes, count, nanoseconds, utc};
 
 /// What was run, and where.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
@@ -23,8 +23,14 @@ pub struct Run {
     pub seed: u64,
     /// Worker threads of each process.
     pub threads: u32,
-    /// Number of generator processes.
+    /// Number of generator processes, on all machines.
     pub processes: u32,
+    /// Number of other machines that drove a part of the clients.
+    #[serde(default)]
+    pub remote_parts: u32,
+    /// The most by which the clocks of two parts may have differed; zero on one machine.
+    #[serde(default)]
+    pub clock_error_ns: u64,
     /// Description of the transport, including insecure settings; empty for plain TCP.
     #[serde(default)]
     pub transport: String,
@@ -84,6 +90,18 @@ impl Run {
             .map(quoted)
             .collect::<Vec<_>>()
             .join(" ")
+    }
+
+    /// The number of parts and their clock error; empty for a run on one machine.
+    pub(crate) fn describe_parts(&self) -> String {
+        if self.remote_parts == 0 {
+            return String::new();
+        }
+        let (parts, error) = (
+            u64::from(self.remote_parts) + 1,
+            nanoseconds(self.clock_error_ns),
+        );
+        format!("in {parts} parts, with a clock error of at most {error}")
     }
 
     /// When, how and where the run took place.

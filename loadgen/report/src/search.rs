@@ -110,6 +110,9 @@ impl Search {
 
     /// Adds a step, and updates the capacity and what limits it.
     pub fn push(&mut self, step: Step) {
+        if let Some(report) = &step.report {
+            self.run.clock_error_ns = self.run.clock_error_ns.max(report.run.clock_error_ns);
+        }
         self.steps.push(step);
         let curve = self.curve();
         let passed = curve.iter().rposition(|it| it.outcome == Outcome::Passed);

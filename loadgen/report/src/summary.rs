@@ -27,6 +27,7 @@ pub fn summary(report: &Report) -> String {
     if !run.transport.is_empty() {
         document.paragraph(format!("over {}", truncate(&run.transport)));
     }
+    document.paragraph(run.describe_parts());
     let groups: Vec<_> = run.groups.iter().map(Group::describe).collect();
     document.list(abridge(&groups, limits::GROUPS));
 

@@ -1,6 +1,7 @@
 //! Derives warnings and the verdict from the measurements.
 
 use crate::report::{Report, Verdict};
+use crate::run::Run;
 use crate::stage::{Messages, Stage};
 use crate::units::{self, Unit};
 
@@ -9,6 +10,9 @@ const SENT_SHARE_MIN: f64 = 0.99;
 
 /// A p99 send lag above this invalidates any latency measurement.
 const LAG_NS: u64 = 1_000_000;
+
+/// A clock error between parts above this makes latencies unreliable.
+const CLOCK_ERROR_NS: u64 = 1_000_000;
 
 /// Maximum send lag as a fraction of the latency at the same percentile.
 const LAG_SHARE: f64 = 0.25;
@@ -33,6 +37,7 @@ impl Report {
             }
         }
         found.extend(unanswered(&self.stages));
+        found.extend(clock_error(&self.run));
         for warning in found {
             if !self.warnings.contains(&warning) {
                 self.warnings.push(warning);
@@ -46,6 +51,14 @@ impl Report {
             Verdict::Ok
         };
     }
+}
+
+/// Warns if the clocks of the parts were far apart.
+pub(crate) fn clock_error(run: &Run) -> Option<String> {
+    (run.clock_error_ns > CLOCK_ERROR_NS).then(|| {
+        let error = units::nanoseconds(run.clock_error_ns);
+        format!("latencies between parts may be off by {error}: their clocks drift, or the network between them is slow")
+    })
 }
 
 /// Warns about refused and failed connections.

@@ -225,6 +225,26 @@ pub(crate) struct GeneratorOptions {
         help = "I/O backend: io_uring, epoll, or auto for epoll where io_uring is unavailable"
     )]
     pub(crate) io: Io,
+    /// Share the scenario among COUNT machines that run the same command, e.g. 0/3; part 0 reports for all
+    #[arg(long, value_name = "INDEX/COUNT", requires = "coordinator", value_parser = part)]
+    pub(crate) part: Option<(u16, u16)>,
+    /// The address at which part 0 listens for the other parts; use a trusted network
+    #[arg(long, value_name = "HOST:PORT", requires = "part")]
+    pub(crate) coordinator: Option<String>,
+    /// How long the parts wait for each other to start
+    #[arg(long, value_name = "TIME", default_value = "5m", requires = "part", value_parser = parse_duration)]
+    pub(crate) join_timeout: Duration,
+}
+
+/// Parses `INDEX/COUNT`.
+fn part(text: &str) -> Result<(u16, u16), String> {
+    let numbers = text
+        .split_once('/')
+        .and_then(|(index, count)| index.parse().ok().zip(count.parse().ok()));
+    let valid = numbers.filter(|(index, count)| index < count && *count <= 256);
+    valid.ok_or_else(|| {
+        "expected an index from 0 and up to 256 parts, such as 0/2 or 1/2".to_owned()
+    })
 }
 
 /// Output options.

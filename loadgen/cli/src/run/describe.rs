@@ -15,6 +15,7 @@ pub(crate) fn run(plan: &Plan, id: RunId, of: &GeneratorOptions) -> Run {
         publishes: group.publish.as_ref().map_or_else(String::new, publishes),
         subscribes: subscribes(&group.subscribe),
     });
+    let parts = of.part.map_or(1, |(_, count)| u32::from(count));
     Run {
         id: id.to_string(),
         scenario: plan.scenario.clone(),
@@ -24,7 +25,9 @@ pub(crate) fn run(plan: &Plan, id: RunId, of: &GeneratorOptions) -> Run {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         seed: plan.seed,
         threads: of.threads.into(),
-        processes: of.processes.into(),
+        processes: u32::from(of.processes) * parts,
+        remote_parts: parts - 1,
+        clock_error_ns: 0,
         transport: transport(&plan.target.transport),
         groups: groups.collect(),
         machine: describe_machine(),

@@ -41,6 +41,7 @@ pub(super) fn target(
     let port = of.port.unwrap_or(default_port);
     let hosts = urls.iter().map(|url| url.host);
     Ok(Target {
+        partition: None,
         brokers: resolve(hosts.clone(), port)?,
         names: hosts.map(|host| name(host).to_owned()).collect(),
         transport,

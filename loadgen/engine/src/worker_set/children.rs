@@ -33,7 +33,7 @@ impl Children {
         let mut children = Self(Vec::new());
         for number in 0..processes {
             let own = Setup {
-                first: number * setup.threads,
+                first: setup.first + number * setup.threads,
                 ..setup.clone()
             };
             let (mut worker, output) = spawn().map_err(|error| failed("start it", &error))?;

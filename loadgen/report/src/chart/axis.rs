@@ -214,7 +214,9 @@ fn round_up(value: f64) -> f64 {
 
 /// A round step that divides `range` into about five parts.
 fn step(range: f64, unit: Unit) -> f64 {
-    let rough = range / 5.0;
+    // A count has no fractions.
+    let least = if unit == Unit::Count { 1.0 } else { 0.0 };
+    let rough = (range / 5.0).max(least);
     let base = unit.base();
     // Round down to a power of the base. Base 1,024 needs more candidate multipliers.
     let power = base.powf(rough.log(base).floor());

@@ -7,6 +7,7 @@ use crate::document::{Block, Cell, Document, Style, Table};
 use crate::report::Verdict;
 use crate::run::Group;
 use crate::units::{Unit, float};
+use crate::verdict::clock_error;
 
 /// The summary and the HTML report of searches, with the first as the baseline.
 #[derive(Debug)]
@@ -74,7 +75,7 @@ impl<'a> SearchPage<'a> {
         document
     }
 
-    fn charts(&self) -> Vec<Chart> {
+    pub(crate) fn charts(&self) -> Vec<Chart> {
         let Some(baseline) = self.searches.first() else {
             return Vec::new();
         };
@@ -123,11 +124,13 @@ impl Search {
             let text = format!("{} is required", Unit::PerSecond.format(minimum));
             document.push(Block::Problems(Verdict::Violated, "TOO LOW", vec![text]));
         }
-        let warnings = self.warnings.clone();
+        let mut warnings = self.warnings.clone();
+        warnings.extend(clock_error(&self.run));
         document.push(Block::Problems(Verdict::Spoiled, "WARNING", warnings));
         if !self.run.transport.is_empty() {
             document.paragraph(format!("over {}", self.run.transport));
         }
+        document.paragraph(self.run.describe_parts());
         // The groups at the capacity, rather than at the starting rate.
         let mut steps = self.curve().into_iter();
         let best = steps.rfind(|step| step.outcome == Outcome::Passed);
@@ -136,7 +139,7 @@ impl Search {
         document.list(run.groups.iter().map(Group::describe));
     }
 
-    fn capacity(&self) -> String {
+    pub(crate) fn capacity(&self) -> String {
         let Some(rate) = self.capacity_per_s else {
             return "none".to_owned();
         };

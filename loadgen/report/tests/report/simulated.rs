@@ -273,6 +273,8 @@ fn run(name: &str) -> Run {
         seed: 1,
         threads: 1,
         processes: 1,
+        remote_parts: 0,
+        clock_error_ns: 0,
         transport: String::new(),
         groups: vec![
             Group {
