@@ -92,6 +92,8 @@ pub(crate) struct StartSettings {
     /// Startup timeout in seconds, until the first CONNACK.
     #[serde(default = "ready_default_s")]
     pub(crate) ready_s: u64,
+    /// Text that the broker prints when it has started, if it accepts clients before that.
+    pub(crate) ready_log: Option<String>,
     /// The broker's maximum connect rate, which caps scenarios that hold idle connections.
     pub(crate) connects_per_s: Option<u32>,
 }

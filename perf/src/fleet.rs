@@ -1,6 +1,7 @@
 //! `perf fleet`: brokers under thousands of devices that each send one message at a time.
 
 mod case;
+mod emqx;
 mod flashmq;
 pub(crate) mod sample;
 mod system_calls;
@@ -34,7 +35,7 @@ pub(crate) struct FleetOptions {
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "skein,flashmq,mosquitto,relay"
+        default_value = "skein,flashmq,emqx,mosquitto,relay"
     )]
     brokers: Vec<String>,
     /// Sessions of devices and consumers
@@ -55,7 +56,7 @@ pub(crate) struct FleetOptions {
     /// Variants of the traffic
     #[arg(long, value_delimiter = ',', default_value = "base")]
     variants: Vec<Variant>,
-    /// Shards of each Skein node, and threads of `flashmq`
+    /// Shards of each Skein node, threads of `flashmq`, and schedulers of `emqx`
     #[arg(long, value_delimiter = ',', default_value = "2", value_parser = value_parser!(u32).range(1..=128))]
     shards: Vec<u32>,
     /// Another build of Skein to measure in the same rounds; repeatable
@@ -88,6 +89,11 @@ pub(crate) fn run(options: &FleetOptions) -> Result<()> {
             flashmq::NAME => {
                 for &threads in &options.shards {
                     servers.extend(Server::find(flashmq::with_threads(threads)?)?);
+                }
+            }
+            emqx::NAME => {
+                for &schedulers in &options.shards {
+                    servers.extend(Server::find(emqx::with_schedulers(schedulers)?)?);
                 }
             }
             _ => servers.extend(Server::find(adapter::load(name)?)?),

@@ -14,7 +14,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Error, Result};
+use anyhow::{Context, Error, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use scripts_testkit::{Port, Process};
@@ -90,7 +90,14 @@ impl Running {
             running.transports.insert(*transport, resolve(port)?);
         }
         let (address, mqtt5) = (running.address, running.mqtt5);
+        let log = running.log_path();
         running.await_ready(Duration::from_secs(settings.ready_s), |attempt| {
+            if let Some(text) = &settings.ready_log {
+                ensure!(
+                    fs::read_to_string(&log)?.contains(text),
+                    "it has not printed {text:?}"
+                );
+            }
             if mqtt5 != address {
                 ready::handshake(mqtt5, Version::V5, attempt)?;
             }

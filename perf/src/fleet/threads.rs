@@ -17,7 +17,7 @@ pub(crate) struct Threads(BTreeMap<PathBuf, Thread>);
 #[derive(Clone, Debug)]
 struct Thread {
     pid: u32,
-    /// Its name without a trailing number.
+    /// Its name without a leading or trailing number.
     pool: String,
     time: f64,
 }
@@ -86,9 +86,7 @@ impl Threads {
     }
 
     fn add(&mut self, pid: u32, task: PathBuf, name: &str, time: f64) {
-        let pool = name
-            .trim_end_matches(|it: char| !it.is_alphabetic())
-            .to_owned();
+        let pool = name.trim_matches(|it: char| !it.is_alphabetic()).to_owned();
         // A shard's executor has an idle thread of the same name, which must not lower the median.
         let key = if pool == SHARDS {
             format!("{pid}/{name}").into()
