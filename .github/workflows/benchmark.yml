@@ -1,5 +1,4 @@
-# A nightly comparison with other brokers on a dedicated machine. Give a runner the labels below; it needs Linux
-# 6.1 or newer, Debian or Ubuntu, rustup, root without a password, and nothing else to do.
+# Nightly benchmarks. perf/README.md describes the page, and how to serve it.
 name: benchmark
 
 on:
@@ -8,7 +7,7 @@ on:
   workflow_dispatch:
     inputs:
       scenarios:
-        description: smoke, standard, full, or names of scenarios
+        description: For the dedicated runner; smoke, standard, full, or names of scenarios
         default: standard
 
 permissions: {}
@@ -16,10 +15,86 @@ permissions: {}
 concurrency:
   group: benchmark
 
+env:
+  PAGE_BRANCH: benchmark-page
+
 jobs:
+  measure:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    permissions:
+      contents: read
+    steps:
+      # v4.2.2
+      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683
+        with:
+          persist-credentials: false
+          # Also fetches the branch of the page.
+          fetch-depth: 0
+      - name: restore the history
+        run: |
+          mkdir "$RUNNER_TEMP/page"
+          if git show-ref --quiet --verify "refs/remotes/origin/$PAGE_BRANCH"; then
+            git show "origin/$PAGE_BRANCH:history.json" >"$RUNNER_TEMP/page/history.json"
+          fi
+      - uses: ./.github/actions/rust
+      - uses: ./.github/actions/cache
+      - run: ./scripts/setup build
+      - run: ./perf/brokers/install mosquitto
+      - name: measure
+        # Naming the shell turns on pipefail.
+        shell: bash
+        run: |
+          sudo prlimit --pid $$ --memlock=unlimited
+          ./perf/benchmark.py "$RUNNER_TEMP/page" | sed 's/^/    /' | tee --append "$GITHUB_STEP_SUMMARY"
+      # v4.6.2
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02
+        if: always()
+        with:
+          name: page
+          path: ${{ runner.temp }}/page
+          retention-days: 90
+
+  # A job of its own, so that nothing that is built or measured gets write access.
+  publish:
+    needs: measure
+    if: github.event_name == 'schedule' || github.ref_name == github.event.repository.default_branch
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+      pages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      # v4.3.0
+      - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093
+        with:
+          name: page
+      - run: gh auth setup-git
+      # The branch has a single commit, so that clones do not grow; history.json has the earlier results.
+      - name: replace the branch
+        run: |
+          git init --quiet --initial-branch "$PAGE_BRANCH"
+          touch .nojekyll
+          git add .
+          git -c user.name=benchmark -c user.email=benchmark@users.noreply.github.com \
+            commit --quiet --message "Benchmark of $GITHUB_SHA"
+          git push --force "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$PAGE_BRANCH"
+      # A push with the workflow's token need not start a build of the site.
+      - name: update GitHub Pages
+        run: |
+          if [ "$(gh api "repos/$GITHUB_REPOSITORY/pages" --jq .source.branch)" = "$PAGE_BRANCH" ]; then
+            gh api --method POST "repos/$GITHUB_REPOSITORY/pages/builds"
+          else
+            echo "::notice::To serve the page, let GitHub Pages deploy from the branch $PAGE_BRANCH."
+          fi
+
+  # The full comparison on a dedicated machine. Give a runner the labels below; it needs Linux 6.1 or newer, Debian or
+  # Ubuntu, rustup, root without a password, and nothing else to do.
   compare:
-    # A fork without such a runner would wait for it every night.
-    if: github.event_name == 'workflow_dispatch' || (github.event_name == 'schedule' && vars.BENCHMARK_RUNNER == 'yes')
+    # Without such a runner, the job would wait for one.
+    if: vars.BENCHMARK_RUNNER == 'yes'
     runs-on: [self-hosted, linux, benchmark]
     timeout-minutes: 120
     permissions:
