@@ -3,8 +3,10 @@
 import json
 
 import pytest
+import scramp
 
 import replicated
+import test_scram
 from bridges import ok
 from broker import until
 from datagrams import gateway
@@ -12,7 +14,8 @@ from replicated import PERSISTENT
 from test_access import NOT_AUTHORIZED, Files
 from test_api import api
 from test_gateway_mqtt_sn import PREDEFINED, Device
-from wire import Will
+from test_tenant_isolation import of, recipe
+from wire import AUTH, Will
 
 pytestmark = pytest.mark.skein
 ACL = "/authorization/sources/built_in_database"
@@ -104,6 +107,48 @@ def test_an_offline_session_is_filtered_by_its_current_rules_even_with_a_ban(bro
     for topic in ("t/b", "t/a"):
         broker.client().publish(topic, topic, 1)
     assert broker.client("reader", **PERSISTENT).payloads(1) == [b"t/a"]
+
+
+def test_rules_outlast_reauthentication(idle):
+    broker, method = test_scram.users(idle), "SCRAM-SHA-256"
+    broker.stop()
+    broker.settings |= SETTINGS
+    broker.start()
+    deny(broker, "users/256", "a")
+    evict(broker)
+    client = broker.dial()
+    assert test_scram.connect(client, method, "256").code == 0
+    scram = scramp.ScramClient([method], "256", test_scram.PASSWORD)
+    client.send(test_scram.auth(test_scram.REAUTHENTICATE, method, scram.get_client_first()))
+    scram.set_server_first(client.expect(AUTH).get("authentication_data").decode())
+    client.send(test_scram.auth(test_scram.CONTINUE, method, scram.get_client_final()))
+    assert client.expect(AUTH).code == 0
+    assert denied(client, "a", "b") == ["a"]
+
+
+def test_a_client_of_a_tenant_gets_the_rules_of_its_own_id(start, tmp_path):
+    (tmp_path / "users").write_text("acme-1:$plain$x\n")
+    broker = start(SETTINGS | {"authentication": [{"file": str(tmp_path / "users")}]}, text=recipe())
+    deny(broker, "clients/c", "a")
+    evict(broker)
+    client = broker.client("c", **of("acme"))
+    assert denied(client, "a", "b") == ["a"]
+    client.subscribe("b")
+    deny(broker, "clients/c", "b")
+    evict(broker)
+    assert ok(broker, "GET", "/clients/tenant:acme:c/subscriptions") == []
+    assert denied(client, "a", "b") == ["b"]
+
+
+@pytest.mark.config(SETTINGS)
+def test_an_operators_subscription_outlasts_an_import_for_other_clients(broker):
+    deny(broker, "clients/c", "a")
+    client = broker.client("c")
+    evict(broker)
+    ok(broker, "POST", "/clients/c/subscribe", {"topic": "a"})
+    evict(broker)
+    broker.client().publish("a", b"kept", 1)
+    assert client.payloads(1) == [b"kept"]
 
 
 def test_a_gateway_client_gets_its_rules(start):

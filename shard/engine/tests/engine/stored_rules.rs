@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use shard_engine::{
     Access, AclAction, AclRules, AuthDecision, ConnectionKey, ControlInput, ControlOutput,
-    CredentialKind, LoadedRules, Permission, Principal, RuleChanges, StoredRules,
+    CredentialKind, Grant, LoadedRules, Permission, Principal, RuleChanges, StoredRules,
 };
 use store_model::UnixMillis;
 use wire_message::{ClientId, Qos};
 use wire_mqtt::{Connect, ReasonCode, Version};
 
 use super::clients::settings_with_access;
+use super::grants::accept_authentication;
 use super::harness::Broker;
 
-/// A client's stored rules are the permission for all its actions. Version 1 changes them to a denial.
+/// A client's stored rules are the permission for all its actions. Version 1 changes them to a denial, and
+/// authenticates user names.
 #[derive(Debug)]
 struct Table {
     version: u32,
@@ -30,8 +32,17 @@ impl AclRules for Table {
 }
 
 impl Access for Table {
-    fn authenticate(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
-        AuthDecision::Accept
+    fn authenticate(
+        &self,
+        principal: &Principal<'_>,
+        _: CredentialKind,
+        _: UnixMillis,
+    ) -> AuthDecision {
+        if self.version > 0 && principal.username.is_some() {
+            AuthDecision::Defer
+        } else {
+            AuthDecision::Accept
+        }
     }
 
     fn disconnect_reason(&self, _: &Principal<'_>, _: UnixMillis) -> Option<ReasonCode> {
@@ -121,6 +132,33 @@ fn a_change_during_the_read_applies_to_the_client() {
             [ReasonCode::NotAuthorized]
         );
     }
+}
+
+#[test]
+fn a_client_that_is_renamed_after_the_read_gets_the_rules_of_its_new_name() {
+    let mut broker = broker();
+    let client = broker.connect(&Connect {
+        username: Some("claimed"),
+        ..Connect::new(Version::V5, "c")
+    });
+    install(&mut broker, 1);
+    reply(&mut broker, 1, Permission::Allow);
+    let grant = Grant {
+        is_user: true,
+        username: Some("actual".into()),
+        ..Grant::default()
+    };
+    accept_authentication(&mut broker, grant);
+    assert!(matches!(
+        broker.control.last(),
+        Some(ControlOutput::LoadRules { username: Some(name), .. }) if &**name == "actual"
+    ));
+    reply(&mut broker, 1, Permission::Deny);
+    assert!(broker.take(client)[0].contains("Success"));
+    assert_eq!(
+        broker.subscribe(client, "a", Qos::AtMostOnce),
+        [ReasonCode::NotAuthorized]
+    );
 }
 
 #[test]
