@@ -108,6 +108,20 @@ def test_messages_that_do_not_reach_another_part_are_lost(start, part):
     finish(second, 0)
 
 
+def test_retained_messages_are_cleared_after_the_subscribers_of_all_parts_have_left(start, part):
+    load = f"retained --messages 20 --subscribers 3 --qos 1 -h 127.0.0.1:{start(BUSY_MACHINE).port}"
+    first, *_ = [part(f"{index}/3", load) for index in range(3)]
+    stages = {it["name"]: it for it in json.loads(finish(first, 0))["stages"]}
+    assert [stages[name]["connections"]["closed"] for name in ("leave", "clear")] == [3, 0]
+
+
+def test_a_warning_names_the_part_that_cannot_reach_the_broker(start, part):
+    ports = [start(BUSY_MACHINE).port, free_port()]
+    first, _ = [part(f"{index}/2", f"idle -c 2 --hold 0s -h 127.0.0.1:{it}") for index, it in enumerate(ports)]
+    warnings = json.loads(first.communicate(timeout=HANG_S)[0])["warnings"]
+    assert any(it.startswith("part 1: ") and "refused" in it for it in warnings), warnings
+
+
 def test_the_parts_stay_for_all_runs_of_a_search(start, part):
     # Persistent sessions are deleted by a run before the step, and by one after it.
     load = f"search {FAN_OUT} -h 127.0.0.1:{start(BUSY_MACHINE).port} --clean-start false --session-expiry 60"

@@ -114,6 +114,11 @@ fn forward_notices(index: u16, notices: Receiver<(u16, Notice)>, connection: &Co
     for (worker, mut notice) in notices {
         if let Notice::Failed(reason) = &mut notice {
             *reason = format!("part {index}: {reason}");
+        } else if let Notice::WorkerTotals(totals) = &mut notice {
+            // Each part has its own addresses and certificates, so the fault may be local.
+            for (error, _) in &mut totals.errors {
+                *error = format!("part {index}: {error}");
+            }
         }
         // The main thread notices a broken connection when it reads.
         _ = connection.send(&Reply::Notice(worker, notice));

@@ -43,27 +43,28 @@ pub fn retained(options: &Options, messages: u32, subscribers: u32) -> Result<Pl
         group: 0,
         verb: Verb::Publish,
     }];
-    let clear = vec![
-        Action {
-            group: 1,
-            verb: Verb::Disconnect { forget: true },
-        },
-        Action {
-            group: 0,
-            verb: Verb::Clear,
-        },
-    ];
+    let leave = vec![Action {
+        group: 1,
+        verb: Verb::Disconnect { forget: true },
+    }];
+    let clear = vec![Action {
+        group: 0,
+        verb: Verb::Clear,
+    }];
     let mut fetch = stages::connect(options, "fetch", &[1], subscribers);
     fetch.measured = true;
     fetch.until = Until::Settled {
         at_most: Duration::from_mins(10),
     };
+    let disconnect = stages::disconnect(2);
     let all = vec![
         stages::connect(options, "connect publishers", &[0], clients),
         stage("store", publish, timeout, true),
         fetch,
+        // The subscribers of all workers must be gone, or they count the empty messages as corrupt.
+        stage("leave", leave, disconnect.until, false),
         stage("clear", clear, timeout, false),
-        stages::disconnect(2),
+        disconnect,
     ];
     build::plan("retained", options, vec![publishers, fetchers], all)
 }
