@@ -107,7 +107,7 @@ def main() -> int:
     commit = options.commit or output("git", "describe", "--always", "--dirty", "--exclude=*", "--abbrev=10")
     benchmark = Benchmark(build(), options.folder.resolve() / "reports", options.seconds)
     os.environ["SKEIN_PERF_PROGRAMS"] = str(benchmark.programs)
-    peers = benchmark.installed(options.peers.split(","))
+    peers = benchmark.installed([name for name in options.peers.split(",") if name not in ("", "skein")])
     brokers = ["skein", *peers]
     benchmark.reports.mkdir(parents=True, exist_ok=True)
     search = ["search", *([f"--max-rate={options.max_rate}"] if options.max_rate else [])]

@@ -75,6 +75,8 @@ jobs:
       # The branch has a single commit, so that clones do not grow; history.json has the earlier results.
       - name: replace the branch
         run: |
+          # Outside the artifact, which must not supply hooks or configuration.
+          export GIT_DIR="$RUNNER_TEMP/page.git" GIT_WORK_TREE="$PWD"
           git init --quiet --initial-branch "$PAGE_BRANCH"
           touch .nojekyll
           git add .
