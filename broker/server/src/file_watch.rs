@@ -69,6 +69,8 @@ struct File {
     stamp: Option<Stamp>,
     /// Of the content that is in effect; see [`FileWatch::with_hashes`].
     hash: Option<u64>,
+    /// Whether it had any bytes when the watch began.
+    had_content: bool,
 }
 
 impl FileWatch {
@@ -77,10 +79,12 @@ impl FileWatch {
         let file = |path: &Path| {
             let text = path.to_string_lossy();
             let is_path = !text.is_empty() && !broker_config::value::is_pem(&text);
-            is_path.then(|| File {
+            let stamp = is_path.then(|| Stamp::of(path))?;
+            Some(File {
                 path: path.to_owned(),
-                stamp: Stamp::of(path),
+                stamp,
                 hash: None,
+                had_content: stamp.is_some_and(|it| it.bytes > 0),
             })
         };
         Self {
@@ -129,6 +133,12 @@ impl FileWatch {
             }
         }
         is_unchanged
+    }
+
+    /// Whether the file had content when the watch began, and none at the last poll.
+    pub(crate) fn is_emptied(&self, path: &str) -> bool {
+        let file = self.files.iter().find(|it| it.path == Path::new(path));
+        file.is_some_and(|it| it.had_content && it.stamp.is_some_and(|stamp| stamp.bytes == 0))
     }
 
     /// Records the outcome of reading, and schedules a retry after an error. Returns whether the outcome is new.

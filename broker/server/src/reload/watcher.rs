@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use anyhow::anyhow;
 use broker_control::Control;
 use tracing::{info, warn};
 
@@ -46,6 +47,13 @@ impl Reload {
     }
 
     async fn reread_access(&mut self, control: &Control) {
+        // A failed `generate > file` leaves an empty file. Applying it would lift bans and deny rules, or end subscriptions.
+        let acl_files = self.config.authorization.sources.iter().map(|it| &it.path);
+        let mut paths = acl_files.chain(core::iter::once(&self.config.banned.file));
+        if let Some(path) = paths.find(|it| self.access.files.is_emptied(it)) {
+            let error = anyhow!("{path} is empty; if that is intended, add a comment or reload");
+            return record(&mut self.access.files, ACCESS, Err(error));
+        }
         // The files may revoke access, so a lack of memory must not refuse them.
         self.is_budgeted = false;
         let result = match self.read_access(&self.config, Reread::Always).await {

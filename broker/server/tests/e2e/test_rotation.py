@@ -23,6 +23,7 @@ pytestmark = pytest.mark.skein
 
 WATCHED = {"authentication_settings.watch_files": True}
 NOT_AUTHORIZED = 0x87
+BANNED = 0x8A
 PATIENCE = 40
 LISTENERS = {kind: f"listeners.{kind}.default" for kind in ("ssl", "wss", "quic")}
 LISTENERS |= {"stomp": "gateway.stomp.listeners.ssl.default", "dtls": "gateway.mqttsn.listeners.dtls.default"}
@@ -163,6 +164,26 @@ def test_watched_access_files_apply_without_other_edits_of_the_configuration(sta
     (tmp_path / "keys").write_text("")
     run(broker, "config", "reload")
     assert client.subscribe(("other", 0)).code == 0
+
+
+@pytest.mark.parametrize("emptied", ["acl", "bans"])
+def test_an_emptied_acl_or_ban_file_waits_for_a_reload(start, tmp_path, emptied):
+    project(tmp_path, acl="allow all publish,subscribe t\n", bans="client stolen\n")
+    sources = [{"type": "file", "path": str(tmp_path / "acl")}]
+    broker = start(WATCHED | {"authorization.sources": sources, "banned.file": str(tmp_path / "bans")})
+    broker.expect_log("files_refused")
+    client = broker.client()
+    client.subscribe("t")
+    (tmp_path / emptied).write_text("")
+    until(lambda: "files_re" in broker.log(), "the file is read or refused", PATIENCE)
+    broker.dial().connect("stolen", code=BANNED)
+    client.publish("t", b"kept")
+    assert client.payloads(1) == [b"kept"]
+    run(broker, "config", "reload")
+    if emptied == "acl":
+        assert client.subscribe("t").code == NOT_AUTHORIZED
+    else:
+        broker.client("stolen")
 
 
 def test_alarms_name_what_is_unapplied_unusable_or_about_to_expire(start, tmp_path):
