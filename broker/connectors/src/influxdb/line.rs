@@ -161,9 +161,12 @@ impl Line {
     }
 
     fn field_set(&self, output: &Output<'_>) -> Result<String, String> {
-        let mut fields = Vec::new();
+        let (mut fields, mut unset) = (Vec::new(), Vec::new());
         for (key, value) in &self.fields {
-            fields.extend(key.name(output, ",= ")?.zip(value.render(output)?));
+            match (key.name(output, ",= ")?, value.render(output)?) {
+                (Some(key), Some(value)) => fields.push((key, value)),
+                (key, _) => unset.extend(key),
+            }
         }
         let mut members = Map::new();
         for object in &self.objects {
@@ -177,9 +180,10 @@ impl Line {
                 Value::String(text) => Some(quote(&text)),
                 Value::Array(_) | Value::Object(_) => Some(quote(&value.to_string())),
             };
-            // A message must not replace a field that the template names.
-            let key = escape_name(&key, ",= ")?
-                .filter(|key| fields[..named].iter().all(|it| it.0 != *key));
+            // A message must not set a field that the template names, even one without a value.
+            let key = escape_name(&key, ",= ")?.filter(|key| {
+                !unset.contains(key) && fields[..named].iter().all(|it| it.0 != *key)
+            });
             fields.extend(key.zip(value));
         }
         // The server would take it for the start of a string.

@@ -252,8 +252,9 @@ def test_ready_lines_arrive_and_a_malformed_message_spoils_no_other(database, st
 
 @each(InfluxDb)
 def test_all_members_of_an_object_become_fields(database, start):
-    members = {"a b,c=d": 1.5, "text": '"\nm v=1', "on": True, "none": None, "list": [1], "temp": 99}
-    bridge = database.bridge(start, action={"parameters.write_syntax": "readings ${note},temp=${temp} ${temp}"})
+    members = {"a b,c=d": 1.5, "text": '"\nm v=1', "on": True, "none": None, "list": [1], "temp": 99, "site": "x"}
+    syntax = "readings ${note},temp=${temp},site=${unset} ${temp}"
+    bridge = database.bridge(start, action={"parameters.write_syntax": syntax})
     bridge.publish(range(4), [members, json.dumps(members), "v=1", {"a\nb": 1}])
     bridge.finishes(2, failed=2)
     stored = {"a b,c=d": 1.5, "text": '"\nm v=1', "on": True, "list": "[1]"}
