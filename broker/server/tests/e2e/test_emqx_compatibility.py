@@ -13,6 +13,7 @@ from backends import Http
 from bridges import ok
 from broker import HOST, until
 from raw import DEADLINE
+from test_gateway_stomp import Raw, serve
 
 pytestmark = pytest.mark.skein
 
@@ -66,6 +67,17 @@ def test_malformed_packets_are_answered_and_delivered_once(broker):
         assert reader.payloads(2 * len(sent)) == sent + sent
     copies.send(wire.publish("a\n\0"))
     copies.expect_disconnect(0x81)
+
+
+def test_a_line_break_does_not_stall_the_subscriber_of_a_gateway(start):
+    broker, port = serve(start, ON | {"mqtt.max_inflight": 1})
+    reader = Raw(port)
+    assert reader.frame().startswith("CONNECTED")
+    assert reader.ask(b"SUBSCRIBE\nid:1\ndestination:d/#\nack:client\nreceipt:r\n\n\0").startswith("RECEIPT")
+    device = broker.client()
+    for topic in (TOPIC, "d/plain"):
+        device.publish(topic, "x", 1)
+    assert "destination:d/1\\nforged\n" in reader.frame()
 
 
 def test_a_cluster_forwards_malformed_packets_and_names(start, tmp_path, idle):

@@ -76,11 +76,17 @@ def test_an_import_reports_what_it_refuses(broker):
     payloads = [f"{number:0300}" for number in range(5002)]
     assert store(broker, "c", payloads) == ("created", 5000, 2)
     assert store(broker, "c", payloads) == ("updated", 0, 2)
-    assert [int(it) for it in broker.client("c", **PERSISTENT).payloads(5000)] == list(range(5000))
+    client = broker.client("c", **PERSISTENT)
+    assert [int(it) for it in client.payloads(5000)] == list(range(5000))
     assert store(broker, "old", "a", expiry_interval=60) == ("expired", 0, 0)
     for wrong in ({"expiry_interval": 0}, {"disconnected_at": "2999-01-01T00:00:00Z"}, {"username": "\0"}):
         status, answer = call(broker, "PUT", "/clients/d/session", session("d", **wrong))
         assert status == 400 and next(iter(wrong)) in answer["message"]
+    long = "x" * 65536
+    for wrong in ({"username": long}, {"messages": [message("d", "") | {"properties": {"content_type": long}}]}):
+        assert "65535 bytes" in call(broker, "PUT", "/clients/d/session", session("d", **wrong))[1]["message"]
+    ok(broker, "PUT", "/mqtt/delayed", {"enable": False})
+    assert "delayed.enable" in call(broker, "POST", "/publish", message("$delayed/1/a", "x"))[1]["message"]
     assert call(broker, "PUT", "/clients/%00d/session", session("d"))[0] == 400
     assert ok(broker, "GET", "/clients?conn_state=disconnected")["data"] == []
     assert ok(broker, "PUT", "/clients/d/session", session("#/a"))["subscriptions_refused"] == ["#/a"]
@@ -157,6 +163,7 @@ def test_imported_messages_are_durable_and_reach_no_rule_or_subscriber(broker):
 
 def test_imports_reach_their_leaders_and_survive_a_lost_node(start, tmp_path, idle):
     nodes = replicated.form(start, tmp_path, idle, {"broker.emqx_compatibility": True})
+    replicated.wait_until_serving(nodes)
     names = [f"c{number}" for number in range(12)]
     for name in names:
         assert until(

@@ -178,6 +178,8 @@ fn all() -> Vec<Stored<'static>> {
     all.push(Stored::Session(Number(261), Session { stays, ..in_zone }));
     let (due, number) = (Due::Now(store_model::Forward::Group), Number(517));
     all.push(Stored::Delayed(DelayedKey { due, number }, body()));
+    let epoch = store_model::ClientSession::imported().legacy.epoch;
+    all.push(Stored::Session(Number(262), Session { epoch, ..in_zone }));
     all
 }
 

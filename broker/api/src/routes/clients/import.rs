@@ -20,7 +20,7 @@ use super::{find, stored};
 use crate::request::{Audited, Body, PathParams, Problem, time};
 use crate::routes::context::Context;
 use crate::routes::messages::publish::{
-    Message, TopicLimits, check_import_scope, publish_requests,
+    Message, TopicLimits, check_feature_level, check_import_scope, check_length, publish_requests,
 };
 
 /// How far the other broker's clock may be ahead. A later disconnect time is refused.
@@ -85,6 +85,8 @@ pub(crate) async fn import_session(
     let broker = &context.broker;
     let mut copy = body.validate(&client, broker.is_emqx_compatible())?;
     let messages = publish_requests(body.messages, TopicLimits::new(broker).for_queue())?;
+    let topics = messages.iter().map(|it| it.topic.as_str());
+    check_feature_level(broker, topics.chain([copy.client.as_str()]))?;
     let mut messages: Vec<_> = messages.into_iter().map(Arc::new).collect();
     let [hash, ..] = hasher.hash_one(&client).to_le_bytes();
     let _guard = locks[usize::from(hash) % locks.len()].lock().await;
@@ -130,7 +132,7 @@ impl SessionImport {
             check_text
         };
         let text = |name: &str, text: &str| match check(text.as_bytes()) {
-            Ok(_) => Ok(Box::<str>::from(text)),
+            Ok(_) => check_length(name, text).map(|()| Box::<str>::from(text)),
             Err(error) => Err(Problem::bad_request(format!("`{name}`: {error}"))),
         };
         if self.subscriptions.len() > FILTERS_PER_TURN_MAX {

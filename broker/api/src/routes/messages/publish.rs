@@ -13,7 +13,10 @@ use utoipa::ToSchema;
 use wire_message::ShardId;
 use wire_mqtt::ReasonCode;
 
-pub(crate) use self::message::{Encoding, Message, TopicLimits, publish_request, publish_requests};
+pub(crate) use self::message::{
+    Encoding, Message, TopicLimits, check_feature_level, check_length, publish_request,
+    publish_requests,
+};
 use crate::auth::Scope;
 use crate::request::{Body, ErrorCode, Problem};
 use crate::routes::context::Context;
@@ -43,7 +46,7 @@ pub(crate) async fn publish(
     broker: BrokerHandle,
     Body(message): Body<Message>,
 ) -> Result<(StatusCode, Json<Published>), Problem> {
-    let request = publish_request(message, TopicLimits::new(&broker).with_delay())?;
+    let request = publish_request(message, TopicLimits::new(&broker).with_delay(&broker))?;
     let mut published = publish_all(&broker, vec![request]).await?;
     let status = status_of(&published);
     Ok((
@@ -60,7 +63,7 @@ pub(crate) async fn publish_bulk(
     broker: BrokerHandle,
     Body(messages): Body<Vec<Message>>,
 ) -> Result<(StatusCode, Json<Vec<Published>>), Problem> {
-    let requests = publish_requests(messages, TopicLimits::new(&broker).with_delay())?;
+    let requests = publish_requests(messages, TopicLimits::new(&broker).with_delay(&broker))?;
     let published = publish_all(&broker, requests).await?;
     Ok((status_of(&published), Json(published)))
 }
@@ -87,6 +90,7 @@ async fn publish_all(
     broker: &BrokerHandle,
     requests: Vec<PublishRequest>,
 ) -> Result<Vec<Published>, Problem> {
+    check_feature_level(broker, requests.iter().map(|it| it.topic.as_str()))?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let first = now.unwrap_or_default().as_nanos();
     let count = requests.len();

@@ -10,7 +10,9 @@ use shard_engine::limits::ADMIN_ROWS_MAX;
 use shard_engine::{AdminQuery, AdminReply, NotRetained, PublishRequest, RetainedCopy};
 use utoipa::{IntoParams, ToSchema};
 
-use super::publish::{Message, TopicLimits, check_import_scope, publish_request};
+use super::publish::{
+    Message, TopicLimits, check_feature_level, check_import_scope, publish_request,
+};
 use crate::request::{Bulk, Parameters, Problem};
 use crate::routes::context::Context;
 
@@ -68,6 +70,8 @@ pub(crate) async fn import_retained(
             }),
         }
     }
+    let topics = copies.iter().map(|it| it.message.topic.as_str());
+    check_feature_level(&context.broker, topics)?;
     let mut copies = copies.into_iter().peekable();
     while copies.peek().is_some() {
         let batch = copies.by_ref().take(ADMIN_ROWS_MAX).collect();
@@ -92,7 +96,7 @@ async fn store(
                 report.failed.push(RetainedFailure {
                     topic: batch[index].message.topic.as_str().to_owned(),
                     reason: reason.to_owned(),
-                })
+                });
             };
             match result {
                 Ok(()) => report.stored += 1,

@@ -48,10 +48,10 @@ impl TopicLimits {
         }
     }
 
-    /// These limits, but allowing `$delayed/<seconds>/<topic>`.
-    pub(super) const fn with_delay(self) -> Self {
+    /// These limits, but allowing `$delayed/<seconds>/<topic>` unless delayed messages are disabled.
+    pub(super) fn with_delay(self, broker: &BrokerHandle) -> Self {
         Self {
-            allows_delay: true,
+            allows_delay: !broker.is_set_to("delayed.enable", "false"),
             ..self
         }
     }
@@ -60,7 +60,11 @@ impl TopicLimits {
         let refused = |why| Err(Problem::bad_request(format!("`topic`: {why}")));
         let target = match topic.strip_prefix("$delayed/").map(without_delay) {
             None => topic,
-            Some(_) if !self.allows_delay => return refused("this request can't be delayed"),
+            Some(_) if !self.allows_delay => {
+                return refused(
+                    "only `/publish` takes delayed messages, and only with `delayed.enable`",
+                );
+            }
             Some(None) => {
                 return refused("expected `$delayed/<seconds>/<topic>`, with at most 497 days");
             }
@@ -74,6 +78,32 @@ impl TopicLimits {
         }
         Ok(())
     }
+}
+
+/// Refuses text that does not fit into an MQTT string.
+pub(crate) fn check_length(field: &str, text: &str) -> Result<(), Problem> {
+    if u16::try_from(text.len()).is_ok() {
+        return Ok(());
+    }
+    Err(Problem::bad_request(format!(
+        "`{field}`: a string is longer than 65535 bytes"
+    )))
+}
+
+/// Refuses control characters in names while a node may run version 0.4.0, which closes the link that carries such a topic.
+pub(crate) fn check_feature_level<'a>(
+    broker: &BrokerHandle,
+    mut names: impl Iterator<Item = &'a str>,
+) -> Result<(), Problem> {
+    if names.all(|it| check_text(it.as_bytes()).is_ok())
+        || broker
+            .cluster()
+            .is_none_or(|it| it.features.has_lenient_packets())
+    {
+        return Ok(());
+    }
+    let why = "a control character in a topic or client ID needs feature level 3";
+    Err(Problem::bad_request(why))
 }
 
 /// The topic in `<seconds>/<topic>`, if the seconds are a valid delay or Unix time.
@@ -214,6 +244,7 @@ impl Properties {
         };
         let texts = pairs.iter().flat_map(|(name, value)| [*name, *value]);
         for text in texts.chain(self.content_type.as_deref()) {
+            check_length("properties", text)?;
             check_text(text.as_bytes())
                 .map_err(|error| Problem::bad_request(format!("`properties`: {error}")))?;
         }
