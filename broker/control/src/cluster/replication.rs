@@ -136,11 +136,9 @@ async fn apply_changes(
                     own: *own,
                     changes: message.changes,
                 };
-                let before = access.dynamic.record_counts();
                 access.merge(kind, remote).await?;
-                if access.dynamic.record_counts() != before {
-                    access.dynamic.gate.note_progress();
-                }
+                // Duplicates count too: an interrupted bulk copy continues in the log, which repeats what was copied.
+                access.dynamic.gate.note_progress();
             }
             LwwMessage::Removed(removed) => nodes.record_removal(removed),
             LwwMessage::CacheInvalidation(CacheInvalidation { time }) => {

@@ -7,7 +7,7 @@ use std::io;
 
 use cluster_link::link::Change;
 
-use super::change_log::BATCH_CHANGES_MAX;
+use super::change_log::{BATCH_BYTES_MAX, BATCH_CHANGES_MAX};
 use super::{ChangeLogId, LwwMap};
 
 /// A reader's progress on one connection.
@@ -56,11 +56,17 @@ impl Cursor {
         let (reached, changes) = map.changes_since(self.position, excluded)?;
         let log_end = map.positions.borrow().1;
         // The first batch comes from the log. So an interrupted copy continues there, and never starts over.
-        if self.position == 0 && changes.len() == BATCH_CHANGES_MAX && reached < log_end {
+        if self.position == 0 && is_full(&changes) && reached < log_end {
             let after = Vec::new();
             self.copy = Some(BulkCopy { after, log_end });
         }
         self.position = reached;
         Ok((!changes.is_empty()).then_some(changes))
     }
+}
+
+/// Whether a batch has reached either of its limits.
+fn is_full(changes: &[Change]) -> bool {
+    let values = changes.iter().filter_map(|change| change.text.as_ref());
+    changes.len() == BATCH_CHANGES_MAX || values.map(Vec::len).sum::<usize>() >= BATCH_BYTES_MAX
 }

@@ -317,6 +317,16 @@ fn a_bulk_copy_is_in_key_order_and_includes_deletions() {
 }
 
 #[test]
+fn a_bulk_copy_follows_a_first_batch_that_ends_on_the_byte_limit() {
+    let (old, new, mut cursor) = (MapReplica::new(), MapReplica::new(), Cursor::at(0));
+    old.set("c", Some(&"x".repeat(BATCH_BYTES_MAX)));
+    old.set("b", Some("x"));
+    old.set("a", Some("x"));
+    let batches: Vec<_> = core::iter::from_fn(|| send(&mut cursor, &old.map, &new.map)).collect();
+    assert_eq!(batches.concat(), [b"c", b"a", b"b", b"c"]);
+}
+
+#[test]
 fn a_bulk_copy_misses_nothing_wherever_it_is_interrupted_or_overtaken() {
     for (batches, reconnects) in (1..=5).flat_map(|it| [(it, false), (it, true)]) {
         let (old, new, mut cursor) = (large_replica(), MapReplica::new(), Cursor::at(0));
