@@ -17,7 +17,7 @@ use broker_consensus::{Consensus, Host, MapSettings, Peer, Settings, State};
 use cluster_link::{FeatureLevel, NodeId};
 use hyper::Request;
 
-use super::rpc::{CONSENSUS, Rpc};
+use super::rpc::{CONSENSUS, CONSENSUS_COMPRESSED, Rpc};
 use super::{Cluster, ClusterError, ClusterView, ConfigGroup, MemberState};
 use crate::clock::wall_time;
 use crate::rng::random_bytes;
@@ -105,9 +105,14 @@ impl Host for NodeHost {
         self.0.nodes.is_draining()
     }
 
-    async fn call(&self, node: &str, request: Vec<u8>) -> io::Result<Vec<u8>> {
+    async fn call(&self, node: &str, request: Vec<u8>, may_compress: bool) -> io::Result<Vec<u8>> {
         let node = NodeId::parse(node).ok_or(io::ErrorKind::InvalidInput)?;
-        Ok(call(&self.0, node, CONSENSUS, request).await?.into())
+        let path = if may_compress {
+            CONSENSUS_COMPRESSED
+        } else {
+            CONSENSUS
+        };
+        Ok(call(&self.0, node, path, request).await?.into())
     }
 
     fn now_ms(&self) -> u64 {

@@ -32,6 +32,9 @@ use crate::sync::locked;
 /// The route for the requests of `broker_consensus`.
 pub(super) const CONSENSUS: &str = "/node/consensus";
 
+/// The same route, for a request and a response without secrets. Earlier versions ignore the query.
+pub(super) const CONSENSUS_COMPRESSED: &str = "/node/consensus?compress";
+
 /// Idle connections to one node, which can get three periodic requests at once. Full: another is closed.
 const IDLE_MAX: usize = 4;
 
@@ -61,15 +64,15 @@ struct Connection {
 
 /// Whether a connection compresses its current request or response.
 ///
-/// Only those of [`CONSENSUS`] are: they repeat several times a second. Others mix credentials with text that a caller of
-/// the API chooses, so their compressed length could reveal the credentials.
+/// Only those of [`CONSENSUS_COMPRESSED`] are: they repeat several times a second. Others mix credentials with text that a
+/// caller of the API chooses, so their compressed length could reveal the credentials.
 #[derive(Clone, Debug, Default)]
 struct Compression(Arc<AtomicBool>);
 
 impl Compression {
     fn choose<B>(&self, request: &Request<B>) {
         self.0
-            .store(request.uri().path() == CONSENSUS, Ordering::Relaxed);
+            .store(request.uri() == CONSENSUS_COMPRESSED, Ordering::Relaxed);
     }
 
     fn is_on(&self) -> bool {
