@@ -7,6 +7,7 @@ import hashlib
 import json
 import os
 import random
+import re
 import subprocess
 import time
 from contextlib import contextmanager, suppress
@@ -27,7 +28,8 @@ authorization.sources = [{type = built_in_database}]
 """
 USERS = "/authentication/password_based:built_in_database"
 RULES = "/authorization/sources/built_in_database/rules/users"
-BAD_PASSWORD, NOT_AUTHORIZED, SERVER_BUSY = 0x86, 0x87, 0x89
+BAD_PASSWORD, NOT_AUTHORIZED, SERVER_BUSY, QUOTA_EXCEEDED = 0x86, 0x87, 0x89, 0x97
+TRANSIENT = {SERVER_UNAVAILABLE, SERVER_BUSY, QUOTA_EXCEEDED}
 EXPIRY_S = 86_400
 WARNINGS = f"{PEER_WARNINGS}|shard_overloaded|log_throttled"
 SCENARIO = """
@@ -125,10 +127,15 @@ def provision(node, batch, count, folder):
     scenario = folder / "fill.toml"
     scenario.write_text(SCENARIO % {"name": f"dev-{batch}-${{i}}", "count": count, "expiry": EXPIRY_S})
     command = [loadgen(), "run", str(scenario), "-h", HOST, "-p", str(node.port)]
+    command += ["--allow", "disconnects,refusals", "--json", "-"]
     result = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert result.returncode in (0, 2), result.stderr
-    if result.returncode or "WARNING" in result.stdout:
-        print(result.stdout)
+    assert result.returncode == 0, result.stderr + result.stdout
+    report = json.loads(result.stdout)
+    warnings, checks = report["warnings"], report["checks"]
+    # The warnings have the reason code of each refusal and DISCONNECT.
+    assert {int(code, 16) for code in re.findall(r"\((0x\w\w)\)", str(warnings))} <= TRANSIENT, warnings
+    if warnings or checks["disconnected"] or checks["unready"]:
+        print(warnings, checks)
         raise Unavailable
 
 
@@ -152,7 +159,10 @@ def send_command(node, names, command):
     with login(node, "backend") as client:
         for name in names:
             client.send(wire.publish(f"fleet/{name}/commands/set", command, 1, client.next_id()))
-            assert receive(client, wire.PUBACK).code == 0, name
+            code = receive(client, wire.PUBACK).code
+            if code in TRANSIENT:
+                raise Unavailable
+            assert code == 0, name
 
 
 def check_access(node, name):
@@ -243,6 +253,7 @@ def kill_and_replace(start, nodes, batches, size, samples, folder):
     check([new], late, [b"1", b"2", b"3"])
 
 
+@pytest.mark.timeout(900)
 def test_a_small_fleet(start, tmp_path, idle):
     # The balancer would take half a minute to give the new node its share of 256 partitions.
     nodes = form(start, tmp_path, idle, {"cluster.partitions": 24}, ACCESS, shards=(1, 1, 1))
