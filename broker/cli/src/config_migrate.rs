@@ -6,6 +6,8 @@ use std::path::absolute;
 
 use broker_migrate::{EmqxInput, emqx_variables, from_emqx, from_mosquitto};
 
+use crate::broker::outcome;
+use crate::emqx::refuse_archive;
 use crate::{MigrateArguments, OtherBroker, Outcome, StartCheck};
 
 /// Writes the translation to `out`, and all diagnostics to `errors`. If a setting can't be translated, `out` gets nothing.
@@ -16,6 +18,9 @@ pub(crate) fn config_migrate(
     out: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> io::Result<Outcome> {
+    if let Err(error) = arguments.files.iter().try_for_each(|it| refuse_archive(it)) {
+        return outcome(Err(error), errors);
+    }
     let environment: BTreeMap<_, _> = environment.into_iter().collect();
     let has_variables = !emqx_variables(environment.keys().cloned()).is_empty();
     let cluster_key = arguments.cluster_key.as_ref().map(absolute).transpose()?;

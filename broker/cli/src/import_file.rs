@@ -15,6 +15,7 @@ pub(crate) struct ImportFile<'a> {
 impl<'a> ImportFile<'a> {
     /// Reads the file, and warns if its encoding was guessed.
     pub(crate) fn read(path: &'a Path, errors: &mut dyn Write) -> Result<Self, CliError> {
+        crate::emqx::refuse_archive(path)?;
         let name = path.display();
         let refused = |why| CliError::Refused(format!("{name}: {why}"));
         let bytes = broker_config::read_bytes(path).map_err(|error| {

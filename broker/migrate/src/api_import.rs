@@ -1,12 +1,14 @@
 //! Copies the data of a running EMQX to a running Skein, through the REST APIs of both.
 
 mod integration;
+mod pages;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
+pub use self::pages::emqx_rows;
 use crate::emqx::expression::unanchored;
-use crate::limits::{PAGE_ROWS, PROBLEMS_MAX, ROWS_MAX};
+use crate::limits::{PAGE_ROWS, PROBLEMS_MAX};
 use crate::section::{Fields, text};
 
 const USERS: &str = "/authentication/password_based%3Abuilt_in_database";
@@ -71,7 +73,7 @@ pub fn import_from_emqx(emqx: Request<'_>, skein: Request<'_>) -> ImportReport {
         report: ImportReport::default(),
         tally: Tally::default(),
     };
-    // Restrictions precede the users, and retained messages the rules that they would trigger.
+    // Restrictions precede the users.
     let steps: [(_, Step<'_, '_>); 5] = [
         ("bans", Import::bans),
         ("acl_rules", Import::acl_rules),
@@ -144,35 +146,13 @@ impl Import<'_, '_> {
         list.ok_or_else(|| unexpected(path))
     }
 
-    /// All pages of a list of EMQX.
-    fn rows(&mut self, path: &str) -> Result<Vec<Value>, RequestError> {
-        let (mut rows, mut previous) = (Vec::new(), 0);
-        for number in 1.. {
-            let answer = (self.emqx)(&format!("{path}?page={number}&limit={PAGE_ROWS}"), None)?;
-            let page = answer["data"].as_array().ok_or_else(|| unexpected(path))?;
-            if page.is_empty() {
-                break;
-            } else if rows[previous..] == page[..] || rows.len() + page.len() > ROWS_MAX {
-                let why = format!("GET {path} repeats a page, or has more than {ROWS_MAX} rows");
-                return Err(RequestError::Failed(why));
-            }
-            previous = rows.len();
-            rows.extend_from_slice(page);
-            // Older versions have only `count`, and some lists neither.
-            let meta = &answer["meta"];
-            let has_more = meta["count"]
-                .as_u64()
-                .map(|count| (rows.len() as u64) < count);
-            if meta["hasnext"].as_bool().or(has_more) == Some(false) {
-                break;
-            }
-        }
-        Ok(rows)
+    fn rows(&mut self, path: &str, key: &[&str]) -> Result<Vec<Value>, RequestError> {
+        emqx_rows(self.emqx, path, key)
     }
 
     fn bans(&mut self) -> Result<(), RequestError> {
         // One by one, so that a refused ban does not take others with it.
-        for row in self.rows("/banned")? {
+        for row in self.rows("/banned", &["as", "who"])? {
             let mut ban = pick(&row, &["as", "at", "by", "reason", "until", "who"]);
             if text(&ban["as"]).ends_with("_re") {
                 ban["who"] = unanchored(&text(&row["who"])).into();
@@ -192,8 +172,8 @@ impl Import<'_, '_> {
         {
             return Ok(());
         }
-        let mut lists = self.rows(&format!("{ACL}/rules/clients"))?;
-        lists.extend(self.rows(&format!("{ACL}/rules/users"))?);
+        let mut lists = self.rows(&format!("{ACL}/rules/clients"), &["clientid"])?;
+        lists.extend(self.rows(&format!("{ACL}/rules/users"), &["username"])?);
         lists.push(json!({"rules": self.list(&format!("{ACL}/rules/all"), "rules")?}));
         let mut count = 0;
         lists.retain_mut(|list| {
@@ -240,7 +220,7 @@ impl Import<'_, '_> {
             );
             flags = format!(" --hash-function {function} --salt-position {position}");
         }
-        let mut users = self.rows(&format!("{USERS}/users"))?;
+        let mut users = self.rows(&format!("{USERS}/users"), &["user_id"])?;
         let all = users.len();
         users.retain(|user| user["password_hash"].is_string());
         self.tally.skipped = all - users.len();
@@ -264,8 +244,32 @@ impl Import<'_, '_> {
         Ok(())
     }
 
+    /// Stores a message without publishing it, so that no rule or subscriber sees it.
+    fn store_retained(&mut self, subject: &str, message: &Value) -> Result<(), RequestError> {
+        match (self.skein)(
+            "/mqtt/retainer/import?overwrite=true",
+            Some(&json!([message])),
+        ) {
+            Ok(result) => match result["failed"][0]["reason"].as_str() {
+                Some(why) => self.fail(subject, 1, why),
+                None => self.tally.copied += 1,
+            },
+            Err(RequestError::Refused(why)) => self.fail(subject, 1, &why),
+            Err(failed) => return Err(failed),
+        }
+        Ok(())
+    }
+
     fn retained(&mut self) -> Result<(), RequestError> {
-        for row in self.rows("/mqtt/retainer/messages")? {
+        let rows = self.rows("/mqtt/retainer/messages", &["topic"])?;
+        if !rows.is_empty() && (self.skein)("/sources/mqtt:cutover", None).is_ok() {
+            // The bridge delivers newer values, which a copy must not replace.
+            self.tally.skipped = rows.len();
+            let why = "retained messages: skipped, because `skein cutover` copies them";
+            self.report.warnings.push(why.to_owned());
+            return Ok(());
+        }
+        for row in rows {
             let topic = text(&row["topic"]);
             if topic.starts_with("$SYS/") {
                 self.tally.skipped += 1;
@@ -277,8 +281,7 @@ impl Import<'_, '_> {
                     let mut body = pick(&message, &["payload", "qos"]);
                     body["topic"] = topic.into();
                     body["payload_encoding"] = "base64".into();
-                    body["retain"] = true.into();
-                    self.send(&subject, 1, "/publish", &body)?;
+                    self.store_retained(&subject, &body)?;
                 }
                 Ok(_) => self.fail(
                     &subject,

@@ -16,7 +16,7 @@ mod section;
 mod shape;
 mod table;
 
-pub use api_import::{ImportReport, Request, RequestError, Tally, import_from_emqx};
+pub use api_import::{ImportReport, Request, RequestError, Tally, emqx_rows, import_from_emqx};
 pub use draft::{Migration, MigrationError, Note};
 pub use emqx::{EmqxInput, from_emqx};
 pub use mosquitto::from_mosquitto;

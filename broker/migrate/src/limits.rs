@@ -15,6 +15,9 @@ pub(crate) const FILES_MAX: usize = 1000;
 /// Rows requested from EMQX at once. Full: the next page is requested.
 pub(crate) const PAGE_ROWS: usize = 1000;
 
+/// Passes over a list of EMQX that keeps changing. Full: the import fails if rows are missing.
+pub(crate) const PASSES_MAX: usize = 10;
+
 /// Rows of one list of EMQX. Full: the import fails.
 pub(crate) const ROWS_MAX: usize = 5_000_000;
 

@@ -37,6 +37,11 @@ pub enum ArchiveError {
         #[source]
         damage: Damage,
     },
+    /// The file is compressed with gzip.
+    #[error(
+        "this is not a Skein archive, but a gzip file; if EMQX exported it, use `skein data import --from emqx-api URL`"
+    )]
+    Gzip,
     /// A frame has an invalid length.
     #[error("frame {frame} has the invalid length {length}")]
     Length {

@@ -80,6 +80,9 @@ impl Header {
     /// Decodes the header, the archive version and the checksum.
     pub(crate) fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<(Self, u32, u32), ArchiveError> {
         let (magic, rest) = take::<8>(bytes)?;
+        if magic.starts_with(&[0x1f, 0x8b]) {
+            return Err(ArchiveError::Gzip);
+        }
         if magic != MAGIC {
             return Err(ArchiveError::Magic);
         }

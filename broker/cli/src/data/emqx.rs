@@ -1,33 +1,14 @@
 //! `skein data import --from emqx-api URL`.
 
-use core::time::Duration;
 use std::io::Write;
 use std::path::Path;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use broker_migrate::{ImportReport, RequestError, import_from_emqx};
-use broker_net::Trust;
-use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
-use ureq::Agent;
 
 use crate::ImportArguments;
 use crate::broker::{Broker, CliError};
-
-/// Time limit for one request to EMQX.
-const TIMEOUT: Duration = Duration::from_mins(1);
-
-/// Largest answer of EMQX, in bytes. Larger: the import ends.
-const RESPONSE_BYTES_MAX: u64 = 64 << 20;
-
-/// The REST API of a running EMQX.
-struct Emqx {
-    agent: Agent,
-    /// Up to and including `/api/v5`, without credentials.
-    base: String,
-    authorization: String,
-}
+use crate::emqx::Emqx;
 
 /// Copies the data, and writes a table of counts to `out` and warnings and errors to `errors`.
 pub(super) fn import_emqx(
@@ -36,7 +17,12 @@ pub(super) fn import_emqx(
     out: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<(), CliError> {
-    let emqx = Emqx::new(arguments).map_err(CliError::Failed)?;
+    if arguments.from != Path::new("emqx-api") {
+        return Err(CliError::Failed("a URL needs `--from emqx-api`".to_owned()));
+    }
+    let url = arguments.url.as_deref().unwrap_or_default();
+    let (key, cacert) = (&arguments.emqx_key, &arguments.emqx_cacert);
+    let emqx = Emqx::new(url, key.as_deref(), cacert.as_deref()).map_err(CliError::Failed)?;
     let folder = arguments.data_dir.iter().map(|folder| {
         let folder = json!(folder.to_string_lossy()).to_string();
         ("SKEIN__NODE__DATA_DIR".to_owned(), folder)
@@ -87,70 +73,4 @@ fn write_counts(report: &ImportReport, is_json: bool, out: &mut dyn Write) -> st
         )?;
     }
     Ok(())
-}
-
-fn read(file: &Path) -> Result<String, String> {
-    broker_config::read_text(file).map_err(|error| format!("read {}: {error}", file.display()))
-}
-
-impl Emqx {
-    fn new(arguments: &ImportArguments) -> Result<Self, String> {
-        if arguments.from != Path::new("emqx-api") {
-            return Err("a URL needs `--from emqx-api`".to_owned());
-        }
-        let url = arguments
-            .url
-            .as_deref()
-            .and_then(|url| url.split_once("://"));
-        let url = url.filter(|(scheme, _)| ["http", "https"].contains(scheme));
-        let (scheme, rest) = url.ok_or("the URL must begin with http:// or https://")?;
-        let (login, place) = rest.rsplit_once('@').unwrap_or(("", rest));
-        let key = match &arguments.emqx_key {
-            Some(file) => read(file)?.trim().to_owned(),
-            None => percent_decode_str(login).decode_utf8_lossy().into_owned(),
-        };
-        if !key.contains(':') {
-            return Err("EMQX needs an API key: create one in its dashboard, and give `--emqx-key` a file with `key:secret`".to_owned());
-        }
-        let trust = match &arguments.emqx_cacert {
-            Some(file) => {
-                Trust::parse(&read(file)?).map_err(|error| format!("{} {error}", file.display()))?
-            }
-            None => Trust::system_roots(),
-        };
-        let place = place.trim_end_matches('/').trim_end_matches("/api/v5");
-        Ok(Self {
-            agent: broker_net::http::agent(&trust, 1),
-            base: format!("{scheme}://{place}/api/v5"),
-            authorization: format!("Basic {}", STANDARD.encode(key)),
-        })
-    }
-
-    fn read(&self, path: &str) -> Result<Value, RequestError> {
-        let url = format!("{}{path}", self.base);
-        let failed =
-            |why: &dyn core::fmt::Display| RequestError::Failed(format!("GET {url}: {why}"));
-        let request = self
-            .agent
-            .get(&url)
-            .header("authorization", &self.authorization);
-        let request = request.config().timeout_global(Some(TIMEOUT)).build();
-        let mut reply = request.call().map_err(|error| failed(&error))?;
-        let body = reply.body_mut().with_config().limit(RESPONSE_BYTES_MAX);
-        let body = body.read_to_vec().map_err(|error| failed(&error))?;
-        let body = serde_json::from_slice::<Value>(&body).ok();
-        match (reply.status().as_u16(), body) {
-            (200, Some(body)) => Ok(body),
-            (401, _) => Err(failed(&"EMQX refuses the API key")),
-            (status, Some(body)) => {
-                let message = body["message"].as_str().unwrap_or_default();
-                Err(RequestError::Refused(format!(
-                    "GET {url}: status {status} {message}"
-                )))
-            }
-            (status, None) => Err(failed(&format!(
-                "status {status} without JSON; is this the address of EMQX 5's dashboard?"
-            ))),
-        }
-    }
 }

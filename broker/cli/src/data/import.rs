@@ -20,6 +20,7 @@ pub(super) fn data_import(
     replace: bool,
     out: &mut dyn Write,
 ) -> Result<Outcome, CliError> {
+    crate::emqx::refuse_archive(from)?;
     let mut archive = open_verified(from)?;
     let existing = if replace {
         Existing::Replace

@@ -36,6 +36,11 @@ pub(crate) struct SubscriberParameters {
     /// Do not receive what the connector's actions publish. Needs `v5` or `bridge_mode`.
     #[serde(default)]
     no_local: bool,
+    /// Receive the remote broker's retained messages on subscribing. `false` needs `v5`.
+    #[serde(default = "super::yes")]
+    retained: bool,
+    /// The only node of a cluster that subscribes. Default: every node.
+    node: Option<String>,
 }
 
 const fn qos() -> u8 {
@@ -53,6 +58,8 @@ pub(super) struct Subscription {
     /// `topic` without a `$share` prefix.
     pub(super) filter: TopicFilter,
     pub(super) no_local: bool,
+    retained: bool,
+    node: Option<String>,
     qos: Qos,
 }
 
@@ -75,6 +82,8 @@ impl Subscription {
             filter: target.filter().to_owned(),
             qos: qos.ok_or_else(|| Error::new("qos", "must be 0, 1 or 2"))?,
             no_local: parameters.no_local,
+            retained: parameters.retained,
+            node: parameters.node.filter(|it| !it.is_empty()),
             topic: parameters.topic,
         })
     }
@@ -90,10 +99,10 @@ impl Subscription {
                 no_local: self.no_local && is_v5,
                 retain_as_published: is_v5,
                 // A resumed session has received the retained messages before.
-                retain_handling: if is_v5 {
-                    RetainHandling::IfNew
-                } else {
-                    RetainHandling::Always
+                retain_handling: match (is_v5, self.retained) {
+                    (true, true) => RetainHandling::IfNew,
+                    (true, false) => RetainHandling::Never,
+                    (false, _) => RetainHandling::Always,
                 },
             };
             client.subscribe(&[request], SubscribeProperties::default(), now, out)
@@ -121,6 +130,10 @@ impl Source for Subscriber {
 
     fn new(parameters: SubscriberParameters, connector: &Mqtt) -> Result<Self, Error> {
         let (subscription, settings) = (Subscription::new(parameters)?, &connector.settings);
+        if !subscription.retained && connector.version() != Version::V5 {
+            let why = "`false` needs a connector with `proto_ver = v5`";
+            return Err(Error::new("retained", why));
+        }
         if subscription.no_local {
             if connector.version() != Version::V5 && !settings.bridge_mode {
                 let why = "needs a connector with `proto_ver = v5` or `bridge_mode`";
@@ -138,6 +151,11 @@ impl Source for Subscriber {
     }
 
     async fn run(&self, mqtt: &Mqtt, pool: &Pool, inlet: &dyn Inlet) -> Result<Infallible, String> {
+        let node = self.subscription.node.as_ref();
+        if node.is_some_and(|node| *node != pool.identity.node) {
+            inlet.ready();
+            return core::future::pending().await;
+        }
         if self.subscription.no_local || mqtt.has_exact_ids() {
             let session = pool.first();
             return tokio::select! {

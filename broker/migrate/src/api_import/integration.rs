@@ -25,7 +25,7 @@ impl Import<'_, '_> {
                 tree[role][kind][name] = part;
             }
         }
-        for rule in self.rows("/rules")? {
+        for rule in self.rows("/rules", &["id"])? {
             let settings = pick(&rule, &["actions", "description", "enable", "name", "sql"]);
             tree["rule_engine"]["rules"][text(&rule["id"])] = settings;
         }

@@ -185,3 +185,28 @@ def test_emqx_must_be_trusted_and_accept_the_key(emqx, start):
         done, _ = run_import(broker, emqx.url, *more, key=key)
         assert done.returncode == 2 and cause in done.stderr, done.stderr
     assert run_import(broker, emqx.url, *trusted)[0].returncode == 0
+
+
+class Updated(list):
+    """Rows in the order of publishing: after each request for a page, the oldest is published again."""
+
+    def __getitem__(self, page):
+        rows = super().__getitem__(page)
+        self.append(self.pop(0))
+        return rows
+
+
+def test_retained_messages_that_change_meanwhile_are_copied_and_run_no_rule(emqx, start):
+    emqx.paged["/mqtt/retainer/messages"] = Updated({"topic": f"d/{number}"} for number in range(13))
+    emqx.plain |= {f"/mqtt/retainer/message/d/{number}": {"qos": 1, "payload": "e30="} for number in range(13)}
+    broker = start(text=SETTINGS)
+    ok(broker, "POST", "/rules", {"id": "all", "sql": 'SELECT * FROM "#"'})
+    done, counts = run_import(broker, emqx.url)
+    assert (done.returncode, counts["retained_messages"]) == (0, (13, 0, 0)), done.stderr
+    assert len(ok(broker, "GET", "/mqtt/retainer/messages")["data"]) == 13
+    assert ok(broker, "GET", "/rules/all/metrics")["metrics"]["matched"] == 0
+
+    # With twelve rows, the same one escapes every pass.
+    emqx.paged["/mqtt/retainer/messages"].pop()
+    done, _ = run_import(broker, emqx.url)
+    assert done.returncode == 1 and "only 11 of 12 rows" in done.stderr, done.stderr
