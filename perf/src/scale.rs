@@ -1,8 +1,12 @@
 //! `perf scale`: projects the resources of a large fleet from unit costs measured on this machine.
 
+mod access;
 mod measured;
 mod model;
 mod page;
+mod series;
+mod state;
+mod workloads;
 
 use std::fs;
 use std::path::PathBuf;
@@ -12,19 +16,21 @@ use clap::Args;
 
 use crate::machine::Machine;
 
-use measured::Measured;
+use measured::{Measured, Sizes};
 use model::Fleet;
 
 /// Projects the machines that a large fleet needs
 ///
-/// Measures the memory of a device, and the CPU time of every thread of three multi-shard nodes under
-/// the load of `perf fleet`. From those it projects the nodes, and names the resource that limits them.
+/// Measures the memory of a device, and the CPU time of a few shards at several message rates. From those it
+/// projects the nodes for EMQ's published test, and for a fleet with replicated sessions. If EMQX is
+/// installed, its costs check the model against that test. `SKEIN_PERF_PROGRAMS` names a directory
+/// with prebuilt programs, and `SKEIN_PERF_EMQX` names EMQX's program.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ScaleOptions {
-    /// Devices, each with a connection, a wildcard subscription and a retained status
+    /// Connected devices
     #[arg(long, default_value_t = 100_000_000, value_parser = clap::value_parser!(u32).range(1_000..))]
     devices: u32,
-    /// Messages per second: telemetry for a shared subscription, and commands for devices
+    /// Messages that they publish per second
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..))]
     messages: u32,
     /// Cores of a machine
@@ -33,12 +39,8 @@ pub(crate) struct ScaleOptions {
     /// Memory of a machine in GiB
     #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     memory: u32,
-    /// Shards of each measured node; they may outnumber this machine's cores
-    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(2..=64))]
-    shards: u32,
-    /// Messages per second in the measurement; this machine must sustain them
-    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(100..))]
-    rate: u32,
+    #[command(flatten)]
+    sizes: Sizes,
     /// Output file [default: standard output]
     #[arg(long)]
     out: Option<PathBuf>,
@@ -53,7 +55,7 @@ pub(crate) fn run(options: &ScaleOptions) -> Result<()> {
         memory_bytes: f64::from(options.memory) * f64::from(1 << 30),
     };
     let machine = Machine::describe();
-    let measured = Measured::take(options.shards, options.rate)?;
+    let measured = Measured::take(&options.sizes)?;
     let page = page::write(fleet, &measured, &machine);
     match &options.out {
         Some(path) => {

@@ -1,272 +1,336 @@
 //! Unit costs measured on this machine.
 
-use std::ops::Range;
+use std::net::SocketAddr;
 use std::process::Command;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use clap::{Args, value_parser};
 use wire_message::Qos;
 
+use super::access::{self, AUTHENTICATION, AUTHORIZATION};
+use super::model::{Costs, REPLICAS};
+use super::series::{Series, shard_time};
+use super::{state, workloads};
 use crate::adapter::{self, Transport};
 use crate::bench::{Bench, concurrently, skein};
 use crate::build::{BROKER, GENERATOR};
 use crate::client::{self, Client, PUBACK};
-use crate::cluster::forwarding::Cost;
+use crate::cluster::forwarding::{Cost, loopback_bytes};
 use crate::cluster::nodes::Nodes;
 use crate::command;
 use crate::compare::measure_once;
 use crate::fleet::sample::{Sample, SystemCalls};
-use crate::fleet::threads::Threads;
-use crate::fleet::workload::{Sessions, Variant, Workload};
+use crate::fleet::threads::{SHARDS, Threads};
+use crate::fleet::workload::Workload;
 use crate::gate::connection;
 use crate::load::Load;
 use crate::process::Running;
-use crate::replication::sessions;
+use crate::replication::sessions::{CONNECTED, connected};
 
-/// The measured cluster and its clients. The consumers are many, so that every shard has some.
-pub(super) const NODES: u8 = 3;
-pub(super) const DEVICES: u32 = 4_000;
-pub(super) const CONSUMERS: u32 = 1_000;
+/// The default of EMQ's load generator, and that of most client libraries.
+const PAIRS_KEEP_ALIVE_S: f64 = 300.0;
+const FLEET_KEEP_ALIVE_S: f64 = 60.0;
 
-/// Duration of each fleet measurement, and of the shorter ones.
-const SECONDS: u32 = 8;
-const SECONDS_SHORT: u32 = 3;
+const PING_CLIENTS: u32 = 600;
+const PING_ROUNDS: u32 = 10;
 
-/// The slope of state that every node keeps is taken between these numbers of batches.
-const BATCHES: Range<u32> = 100..400;
-const BATCH: u32 = 1_000;
-
-/// Nodes that outnumber the cores must not take each other for failed or overloaded.
-const OVERSUBSCRIBED: &str = "
+/// Nodes that share their cores must not take each other for failed or overloaded.
+const SHARED_CORES: &str = "
 cluster.failover_timeout = 10s
 cluster.session_wait = 60s
 overload_protection.enable = false
 ";
 
-/// Everything that the model needs.
-#[derive(Clone, Debug, Default)]
+/// The size of the measurements.
+#[derive(Clone, Debug, Args)]
+pub(super) struct Sizes {
+    /// Measured message rates of EMQ's workload; this machine must sustain at least two
+    #[arg(long, value_delimiter = ',', default_value = "3000,6000,12000", value_parser = value_parser!(u32).range(100..))]
+    rates: Vec<u32>,
+    /// The same for the replicated fleet
+    #[arg(long, value_delimiter = ',', default_value = "1500,3000,6000", value_parser = value_parser!(u32).range(100..))]
+    fleet_rates: Vec<u32>,
+    /// Shards of each measured node, and schedulers of EMQX
+    #[arg(long, default_value_t = 2, value_parser = value_parser!(u32).range(1..=64))]
+    shards: u32,
+    /// Seconds per rate
+    #[arg(long, default_value_t = 4, value_parser = value_parser!(u32).range(1..=600))]
+    seconds: u32,
+    /// Retained messages and filters whose size is measured, and twice the number of users
+    #[arg(long, default_value_t = 400_000, value_parser = value_parser!(u32).range(4_000..=2_000_000))]
+    records: u32,
+}
+
+/// Everything that the page needs.
+#[derive(Default)]
 pub(super) struct Measured {
-    /// Of each node under the fleet.
-    pub(super) shards: u32,
-    /// Clean and replicated sessions.
-    pub(super) sessions: [SessionCost; 2],
-    /// TCP, TLS and QUIC.
-    pub(super) transports: [TransportCost; 3],
-    /// What every node keeps of every device: its retained status and its wildcard filter.
-    pub(super) status_bytes: f64,
-    pub(super) filter_bytes: f64,
+    /// EMQ's workload by broker and placement, and the replicated fleet by transport.
+    pub(super) pairs: Vec<Costs>,
+    pub(super) fleet: Vec<Costs>,
+    pub(super) series: Vec<Series>,
+    /// The fleet's traffic between three nodes, which equals that between three zones.
+    pub(super) message_link_bytes: f64,
+    pub(super) ping_link_bytes: f64,
+    /// A user and its ACL rules on each node's disk.
+    pub(super) access_bytes: f64,
 }
 
-/// The costs of one kind of session over TCP.
-#[derive(Clone, Debug, Default)]
-pub(super) struct SessionCost {
-    /// A connected device, on all nodes together.
-    pub(super) bytes: f64,
-    /// A message at a fixed rate.
-    pub(super) paced: Sample,
-    /// Its CPU time without that of the idle cluster.
-    pub(super) above_idle: Threads,
-    /// A message at saturation, where the store commits large groups.
-    pub(super) saturated: Option<Sample>,
-}
-
-/// What a transport adds to a [`SessionCost`].
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct TransportCost {
-    pub(super) broker_bytes: f64,
-    pub(super) kernel_bytes: f64,
-    pub(super) message_us: f64,
-}
+type Connect = fn(SocketAddr, &str) -> Result<Client>;
 
 impl Measured {
     /// Runs all measurements.
-    pub(super) fn take(shards: u32, rate: u32) -> Result<Self> {
+    pub(super) fn take(sizes: &Sizes) -> Result<Self> {
+        for rates in [&sizes.rates, &sizes.fleet_rates] {
+            ensure!(
+                rates.len() >= 2 && rates.is_sorted_by(|a, b| a < b),
+                "give at least two rates in ascending order, not {rates:?}"
+            );
+        }
         let bench = &Bench::new(&[BROKER, GENERATOR])?;
-        let mut sessions = fleet(bench, shards, rate)?;
-        eprintln!("transports");
-        let kernel_bytes = connection(bench.programs.path(BROKER)?, &bench.interrupt)?.kernel_bytes;
-        let tcp_us = message_us(bench, None)?;
-        let tls_us = (message_us(bench, Some(Transport::Ssl))? - tcp_us).max(0.0);
-        let quic_us = (message_us(bench, Some(Transport::Quic))? - tcp_us).max(0.0);
-        // Measurements of a process's memory do not disturb each other.
-        let idle = |name| measure_once(bench, "skein", name, SECONDS_SHORT);
-        let idle_bytes = || Ok([idle("idle")?, idle("idle-ssl")?, idle("idle-quic")?]);
-        let session_bytes = || {
-            for (cost, connect) in sessions.iter_mut().zip([Client::connect, Client::resume]) {
-                cost.bytes = sessions::connected(
-                    &small_cluster(bench, NODES)?.running,
-                    connect,
-                    &bench.interrupt,
-                )?;
-            }
-            Ok(())
-        };
-        let (([tcp, tls, quic], [status_bytes, filter_bytes]), ()) = concurrently(
-            || concurrently(idle_bytes, || remote_state(bench)),
-            session_bytes,
+        let mut measured = Self::default();
+        let socket_bytes = connection(bench.programs.path(BROKER)?, &bench.interrupt)?.kernel_bytes;
+        eprintln!("state on every node");
+        let ([filter_bytes, status_bytes], access_bytes) = concurrently(
+            || state::remote(bench, &small_cluster(bench, 2, "")?.running, sizes.records),
+            || access::disk_bytes(bench, sizes.records),
         )?;
-        let transport = |bytes: f64, kernel_bytes, message_us| TransportCost {
-            broker_bytes: bytes - tcp,
-            kernel_bytes,
-            message_us,
+        measured.access_bytes = access_bytes;
+        let pairs = Costs {
+            keep_alive_s: PAIRS_KEEP_ALIVE_S,
+            socket_bytes,
+            // Half of the clients subscribe.
+            filter_bytes: filter_bytes / 2.0,
+            ..Costs::default()
         };
-        Ok(Self {
-            shards,
-            sessions,
-            transports: [
-                transport(tcp, kernel_bytes, 0.0),
-                transport(tls, kernel_bytes, tls_us),
-                // Connections share sockets, so they have no kernel state.
-                transport(quic, 0.0, quic_us),
-            ],
-            status_bytes,
+        measured.add_skein_pairs(bench, sizes, pairs.clone())?;
+        measured.add_emqx_pairs(bench, sizes, pairs)?;
+        let mut fleet = Costs {
+            title: "Fleet, TCP",
+            is_replicated: true,
+            keep_alive_s: FLEET_KEEP_ALIVE_S,
+            socket_bytes,
             filter_bytes,
-        })
+            status_bytes,
+            ..Costs::default()
+        };
+        measured.add_fleet_messages(bench, sizes, &mut fleet)?;
+        measured.add_fleet_sessions(bench, &mut fleet)?;
+        measured.fleet = by_transport(bench, sizes.seconds, fleet)?.into();
+        Ok(measured)
+    }
+
+    fn add_skein_pairs(&mut self, bench: &Bench, sizes: &Sizes, mut costs: Costs) -> Result<()> {
+        {
+            let nodes = small_cluster(bench, REPLICAS, "")?;
+            costs.ping_us = ping(&nodes.running, Client::connect)?.cpu_us;
+            costs.session_bytes = connected(&nodes.running, connect_and_publish, &bench.interrupt)?;
+        }
+        for (title, count) in [("Skein", 1), ("Skein, pairs across nodes", 2)] {
+            let mut nodes = cluster(bench, count, sizes.shards, "")?;
+            let series = sizes.pairs(bench, title, &mut nodes.running)?;
+            self.pairs.push(Costs {
+                title,
+                shard: series.shard(),
+                serial_us: serial_us(&series, count),
+                ..costs.clone()
+            });
+            self.series.push(series);
+        }
+        Ok(())
+    }
+
+    fn add_emqx_pairs(&mut self, bench: &Bench, sizes: &Sizes, mut costs: Costs) -> Result<()> {
+        let mut adapter = adapter::load("emqx")?;
+        let Some(found) = adapter::find(&adapter)? else {
+            eprintln!(
+                "EMQX is not installed, so the model is not checked; {}",
+                adapter.find.install
+            );
+            return Ok(());
+        };
+        adapter.set_variable("ERL_ZFLAGS", format!("+S {0}:{0}", sizes.shards));
+        // Each slope needs a new process, which has no freed memory to reuse.
+        let start = || Running::broker(&adapter, &found.program, &bench.interrupt).map(|it| [it]);
+        costs.title = "EMQX";
+        let mut nodes = start()?;
+        (costs.filter_bytes, costs.session_bytes) = concurrently(
+            || Ok(state::route(bench, &start()?, sizes.records)? / 2.0),
+            || connected(&start()?, connect_and_publish, &bench.interrupt),
+        )?;
+        costs.ping_us = ping(&nodes, Client::connect)?.cpu_us;
+        let series = sizes.pairs(bench, costs.title, &mut nodes)?;
+        costs.shard = series.shard();
+        self.pairs.push(costs);
+        self.series.push(series);
+        Ok(())
+    }
+
+    fn add_fleet_messages(
+        &mut self,
+        bench: &Bench,
+        sizes: &Sizes,
+        costs: &mut Costs,
+    ) -> Result<()> {
+        let (rates, shards) = (&sizes.fleet_rates, sizes.shards);
+        let config = [AUTHENTICATION, AUTHORIZATION].concat();
+        let start = |count| {
+            let mut nodes = cluster(bench, count, shards, &config)?;
+            for node in &mut nodes.running {
+                access::use_login_listener(node);
+            }
+            access::enrol(bench, &nodes.running, 0..workloads::DEVICES).map(|()| nodes)
+        };
+        let load = |rate| workloads::fleet(Workload::open_loop, rate, sizes.seconds);
+        let single = Sample::take(
+            bench,
+            load(rates[0])?,
+            &mut start(1)?.running,
+            SystemCalls::Skip,
+        )?;
+        let nodes = &mut start(REPLICAS)?.running;
+        let series = Series::take(bench, costs.title, (nodes, shards), rates, load)?;
+        // A large cluster has little to batch on each connection, like this one at its lowest rate.
+        self.message_link_bytes = series.samples[0].network_bytes - single.network_bytes;
+        costs.shard = series.shard();
+        costs.serial_us = serial_us(&series, REPLICAS);
+        let load = workloads::fleet(Workload::closed_loop, rates[0], 2 * sizes.seconds)?;
+        costs.serial_us.extend(store_us(bench, nodes, load)?);
+        self.series.push(series);
+        Ok(())
+    }
+
+    fn add_fleet_sessions(&mut self, bench: &Bench, costs: &mut Costs) -> Result<()> {
+        eprintln!("replicated sessions");
+        let nodes = &small_cluster(bench, REPLICAS, AUTHORIZATION)?.running;
+        // Only the connection of a replicated session is proxied to another node.
+        let (local, proxied) = (ping(nodes, Client::connect)?, ping(nodes, Client::resume)?);
+        costs.ping_us = proxied.cpu_us;
+        self.ping_link_bytes = proxied.network_bytes - local.network_bytes;
+        let names = (0..CONNECTED.end).map(|it| format!("device-{it:07}"));
+        access::allow(bench, nodes, "client", names)?;
+        costs.session_bytes = connected(nodes, Client::resume, &bench.interrupt)?;
+        Ok(())
     }
 }
 
-/// The cost of a message with clean and with replicated sessions.
-fn fleet(bench: &Bench, shards: u32, rate: u32) -> Result<[SessionCost; 2]> {
-    let workload = |sessions| Workload {
-        devices: DEVICES,
-        consumers: CONSUMERS,
-        sessions,
-        variant: Variant::NewTopics,
-        rate,
-        seconds: SECONDS,
-    };
-    let saturated = saturate_writer(bench, workload(Sessions::Persistent))?;
-    let mut nodes = fleet_cluster(bench, shards)?;
-    let idle = idle_per_s(&nodes.running);
-    let mut measure = |sessions: Sessions, saturated| -> Result<SessionCost> {
-        eprintln!("{sessions:?} sessions");
-        let paced = Sample::take(
-            bench,
-            workload(sessions).open_loop(),
-            &mut nodes.running,
-            SystemCalls::Skip,
-        )?;
-        let idle = idle.clone().per(paced.messages_per_s);
-        Ok(SessionCost {
-            above_idle: paced.threads.clone().minus(&idle),
-            saturated,
-            paced,
-            ..SessionCost::default()
-        })
-    };
-    Ok([
-        measure(Sessions::Clean, None)?,
-        measure(Sessions::Persistent, Some(saturated))?,
-    ])
+impl Sizes {
+    fn pairs(&self, bench: &Bench, title: &'static str, nodes: &mut [Running]) -> Result<Series> {
+        let load = |rate| Ok(workloads::pairs(rate, self.seconds));
+        Series::take(bench, title, (nodes, self.shards), &self.rates, load)
+    }
 }
 
-/// Makes the store's writer the bottleneck by lowering its priority, so that its groups are as large as at its limit.
-fn saturate_writer(bench: &Bench, workload: Workload) -> Result<Sample> {
-    let mut nodes = fleet_cluster(bench, 2)?;
-    let pids: Vec<_> = nodes.running.iter().flat_map(Running::pids).collect();
+/// Nodes with the store's writer threads of a large machine.
+fn cluster<'a>(bench: &'a Bench, count: u32, shards: u32, config: &str) -> Result<Nodes<'a>> {
+    // Every shard leads equally many. The model adds the imbalance of the projected cluster.
+    let partitions = 4 * shards * count;
+    let adapter = skein(&format!(
+        "node.shards = {shards}\ncluster.partitions = {partitions}\n\
+         store.writer_threads = 8{SHARED_CORES}{config}"
+    ))?;
+    Nodes::form_from(bench, adapter, count.try_into()?)
+}
+
+/// Nodes with few buffers, which would hide the memory that grows with the fleet.
+fn small_cluster<'a>(bench: &'a Bench, count: u32, config: &str) -> Result<Nodes<'a>> {
+    let adapter = skein(&format!(
+        "node.shards = 1\ncluster.partitions = 12\nstore.memory_bytes = 8MB\n\
+         mqtt.max_wildcard_subscriptions = infinity{SHARED_CORES}{config}"
+    ))?;
+    Nodes::form_from(bench, adapter.without_purge_delay(), count.try_into()?)
+}
+
+/// A connection that has carried a message may keep more memory.
+fn connect_and_publish(address: SocketAddr, name: &str) -> Result<Client> {
+    let mut client = Client::connect(address, name)?;
+    let publish = client::publish("bench/test", &[0; 256], Qos::AtLeastOnce)?;
+    client.request(&publish, &PUBACK).map(|()| client)
+}
+
+/// The cost of an unbatched PINGREQ and its PINGRESP.
+fn ping(nodes: &[Running], connect: Connect) -> Result<Cost> {
+    let mut clients = Vec::new();
+    for (number, node) in (0..PING_CLIENTS).zip(nodes.iter().cycle()) {
+        clients.push(connect(node.address, &format!("ping-{number}"))?);
+    }
+    let pids: Vec<_> = nodes.iter().flat_map(Running::pids).collect();
+    let (threads, bytes) = (Threads::read(&pids), loopback_bytes()?);
+    for _ in 0..PING_ROUNDS {
+        for client in &mut clients {
+            client.request(&[0xc0, 0], &[0xd0, 0])?;
+        }
+    }
+    let count = f64::from(PING_CLIENTS * PING_ROUNDS);
+    Ok(Cost {
+        cpu_us: shard_time(&Threads::read(&pids).minus(&threads)) / count,
+        network_bytes: (loopback_bytes()? - bytes) / count,
+    })
+}
+
+fn is_store(pool: &str) -> bool {
+    pool.starts_with("store") || pool.starts_with("rocksdb")
+}
+
+/// The time of each pool's busiest thread per message of its node, except for the shards and the store.
+fn serial_us(series: &Series, nodes: u32) -> Vec<(String, f64)> {
+    let pools = series.samples[0].threads.pools().into_iter();
+    let time = |name| series.line(|it| it.pool(name).busiest).message_us * f64::from(nodes);
+    let others = pools.filter(|name| *name != SHARDS && !is_store(name));
+    others.map(|name| (name.to_owned(), time(name))).collect()
+}
+
+/// The same for the store. Its writer gets a low priority, so that its group commits are as large as at its limit.
+fn store_us(bench: &Bench, nodes: &mut [Running], load: Load) -> Result<Vec<(String, f64)>> {
+    let pids: Vec<_> = nodes.iter().flat_map(Running::pids).collect();
     let mut renice = Command::new("renice");
     renice
         .args(["19", "-p"])
         .args(Threads::read(&pids).ids("store"));
     command::run(&mut renice, Duration::from_mins(1), &bench.interrupt)?;
-    // The generator reopens a window after a second, so the messages in flight must take less.
-    let fewer = Workload {
-        devices: DEVICES / 2,
-        ..workload
-    };
-    Sample::take(
-        bench,
-        fewer.closed_loop(),
-        &mut nodes.running,
-        SystemCalls::Skip,
-    )
-}
-
-/// Nodes with the store's writer threads of a large machine.
-fn fleet_cluster(bench: &Bench, shards: u32) -> Result<Nodes<'_>> {
-    eprintln!("{NODES} nodes of {shards} shards");
-    // Every shard leads equally many. The model adds the imbalance of the projected cluster.
-    let partitions = 4 * shards * u32::from(NODES);
-    let adapter = skein(&format!(
-        "node.shards = {shards}\ncluster.partitions = {partitions}\n\
-         store.writer_threads = 8{OVERSUBSCRIBED}"
-    ))?;
-    Nodes::form_from(bench, adapter, NODES.into())
-}
-
-/// The CPU time per second of nodes without clients.
-fn idle_per_s(nodes: &[Running]) -> Threads {
-    nodes.iter().for_each(Running::settle);
-    let pids: Vec<_> = nodes.iter().flat_map(Running::pids).collect();
-    let (started, before) = (Instant::now(), Threads::read(&pids));
-    thread::sleep(Duration::from_secs(SECONDS_SHORT.into()));
-    Threads::read(&pids)
-        .minus(&before)
-        .per(started.elapsed().as_secs_f64())
-}
-
-/// The CPU time of an unbatched QoS 1 message over a transport.
-fn message_us(bench: &Bench, transport: Option<Transport>) -> Result<f64> {
-    let broker = bench.start(&adapter::load("skein")?)?;
-    let flags = transport.map_or(String::new(), |it| it.arguments().join(" "));
-    let load = Load::timed(&format!("p2p -V 4 -q 1 -r 3000 {flags}"), SECONDS_SHORT);
-    let load = load.at(broker.listener(transport)?).pinned();
-    Ok(Cost::measure(bench, &load, &mut [broker])?.cpu_us)
-}
-
-/// Nodes with few buffers, which would hide the memory that grows with the fleet.
-fn small_cluster(bench: &Bench, count: u8) -> Result<Nodes<'_>> {
-    let config = "node.shards = 1\ncluster.partitions = 12\nstore.memory_bytes = 8MB\n\
-                  mqtt.max_wildcard_subscriptions = infinity";
-    let adapter = skein(&format!("{config}{OVERSUBSCRIBED}"))?;
-    Nodes::form_from(bench, adapter.without_purge_delay(), count.into())
-}
-
-/// The bytes on one node for a retained status, and for a wildcard filter, of a device on another.
-fn remote_state(bench: &Bench) -> Result<[f64; 2]> {
-    let nodes = small_cluster(bench, 2)?;
-    let mut client = Client::connect(nodes.running[0].address, "devices")?;
-    let mut slope = |leaf: &str, add: fn(&mut Client, &[String]) -> Result<()>| -> Result<f64> {
-        let mut grow = |batches: Range<u32>| -> Result<f64> {
-            for batch in batches {
-                bench.interrupt.check()?;
-                let topics =
-                    (0..BATCH).map(|it| format!("fleet/d{:08}/{leaf}", batch * BATCH + it));
-                add(&mut client, &topics.collect::<Vec<_>>())?;
-            }
-            let bytes = sessions::memory(&nodes.running[1..]);
-            let [sent, copied] = [0, 1].map(|at| nodes.running[at].metric("mqtt_retained"));
-            ensure!(copied? >= sent?, "the other node lacks retained messages");
-            Ok(bytes)
-        };
-        let (few, many) = (grow(0..BATCHES.start)?, grow(BATCHES)?);
-        Ok((many - few) / f64::from((BATCHES.end - BATCHES.start) * BATCH))
-    };
-    let filter_bytes = slope("commands/#", subscribe)?;
-    Ok([slope("status", retain)?, filter_bytes])
-}
-
-fn subscribe(client: &mut Client, filters: &[String]) -> Result<()> {
-    client.send(&client::subscribe(1, filters, Qos::AtLeastOnce)?)?;
-    // The SUBACK of a batch has two bytes of length, and then the packet ID.
-    client.receive(5)?;
-    client.receive_exactly(&vec![1; filters.len()])
-}
-
-/// Publishes statuses of 64 bytes. Only the last is acknowledged.
-fn retain(client: &mut Client, topics: &[String]) -> Result<()> {
-    const RETAIN: u8 = 1;
-    let mut requests = Vec::new();
-    for (left, topic) in topics.iter().enumerate().rev() {
-        let qos = if left == 0 {
-            Qos::AtLeastOnce
+    let sample = Sample::take(bench, load, nodes, SystemCalls::Skip)?;
+    let (rate, group) = (sample.messages_per_s, f64::from(REPLICAS) / sample.syncs);
+    eprintln!("saturated store: {rate:.0} messages per second, {group:.0} per sync");
+    let busiest = |name| sample.threads.pool(name).busiest * f64::from(REPLICAS);
+    // The writer waits for its pool.
+    let waiting = |name| {
+        if name == "store" {
+            busiest("store-write")
         } else {
-            Qos::AtMostOnce
-        };
-        let mut packet = client::publish(topic, &[b'x'; 64], qos)?;
-        packet[0] |= RETAIN;
-        requests.extend(packet);
-    }
-    client.request(&requests, &PUBACK)
+            0.0
+        }
+    };
+    let pools = sample.threads.pools().into_iter().filter(|it| is_store(it));
+    Ok(pools
+        .map(|it| (it.to_owned(), busiest(it) + waiting(it)))
+        .collect())
+}
+
+/// The costs over TCP, and with what TLS and QUIC add to a connection and to an unbatched message.
+fn by_transport(bench: &Bench, seconds: u32, tcp: Costs) -> Result<[Costs; 3]> {
+    let measure = |transport: Option<Transport>, idle| -> Result<(f64, f64)> {
+        let bytes = measure_once(bench, "skein", idle, seconds)?;
+        let broker = bench.start(&adapter::load("skein")?)?;
+        broker.settle();
+        let flags = transport.map_or(String::new(), |it| it.arguments().join(" "));
+        let load = Load::timed(&format!("p2p -V 4 -q 1 -r 3000 {flags}"), seconds);
+        let load = load.at(broker.listener(transport)?).pinned();
+        Ok((bytes, Cost::measure(bench, &load, &mut [broker])?.cpu_us))
+    };
+    let (tcp_bytes, tcp_us) = measure(None, "idle")?;
+    let over = |title, transport, idle| -> Result<Costs> {
+        let (bytes, time_us) = measure(Some(transport), idle)?;
+        let (mut costs, added_us) = (tcp.clone(), (time_us - tcp_us).max(0.0));
+        costs.title = title;
+        costs.session_bytes += bytes - tcp_bytes;
+        costs.shard.message_us += added_us;
+        // A message has four packets, and a ping has two.
+        costs.ping_us += added_us / 2.0;
+        Ok(costs)
+    };
+    let tls = over("Fleet, TLS 1.3", Transport::Ssl, "idle-ssl")?;
+    let mut quic = over("Fleet, QUIC", Transport::Quic, "idle-quic")?;
+    // Its connections share sockets.
+    quic.socket_bytes = 0.0;
+    Ok([tcp, tls, quic])
 }

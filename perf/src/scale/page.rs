@@ -1,15 +1,22 @@
 //! The tables that `perf scale` writes. `perf/SCALE.md` explains them.
 
 use loadgen_report::document::{Document, Table};
-use loadgen_report::units::Unit::{
-    self, Bytes, BytesPerSecond, Count, Microseconds, PerSecond, Ratio,
-};
+use loadgen_report::units::Unit::{Bytes, BytesPerSecond, Count, Microseconds, PerSecond, Share};
 
-use super::measured::{CONSUMERS, DEVICES, Measured, NODES};
-use super::model::{Fleet, NODES_MAX, Projection, Resource};
-use crate::fleet::sample::Sample;
-use crate::fleet::threads::SHARDS;
+use super::measured::Measured;
+use super::model::{AS_PUBLISHED, Costs, Fleet, HEADROOM, NODES_MAX, Projection, RESOURCES};
+use super::series::{Series, shard_time};
 use crate::machine::Machine;
+
+/// The nodes that served clients in EMQ's test.
+const REPLICANTS: u32 = 20;
+
+/// A table with a column for each set of costs.
+struct Columns<'a> {
+    table: Table,
+    fleet: Fleet,
+    costs: &'a [Costs],
+}
 
 /// The page in Markdown.
 pub(super) fn write(fleet: Fleet, measured: &Measured, machine: &Machine) -> String {
@@ -23,144 +30,153 @@ pub(super) fn write(fleet: Fleet, measured: &Measured, machine: &Machine) -> Str
         fleet.shards(),
         Bytes.format(fleet.memory_bytes)
     ));
-    page.table(projection(fleet, measured));
+    page.heading("EMQ's workload");
+    page.table(pairs(fleet, &measured.pairs));
+    page.heading("A replicated fleet");
+    page.table(replicated(fleet, measured));
     page.heading("Measured unit costs");
-    page.paragraph(format!(
-        "{NODES} nodes of {} shards served {DEVICES} devices and {CONSUMERS} consumers. {}",
-        measured.shards,
-        machine.summary()
+    page.paragraph(machine.summary());
+    page.table(unit_costs(
+        fleet,
+        &[&measured.pairs[..], &measured.fleet].concat(),
     ));
-    page.table(message_costs(measured));
-    page.table(device_costs(measured));
-    page.table(transport_costs(measured));
+    page.table(samples(&measured.series));
     page.markdown()
 }
 
-fn projection(fleet: Fleet, measured: &Measured) -> Table {
-    let columns = measured.sessions.each_ref().map(|session| {
-        measured.transports.map(|transport| Projection {
+impl<'a> Columns<'a> {
+    fn new(heading: &'static str, fleet: Fleet, costs: &'a [Costs]) -> Self {
+        let table = Table::new(heading).columns(costs.iter().map(|it| it.title));
+        Self {
+            table,
             fleet,
-            measured,
-            session,
-            transport,
-        })
-    });
-    let mut table = Table::new(
-        "Projected|Clean sessions: TCP|TLS 1.3|QUIC|Replicated sessions: TCP|TLS 1.3|QUIC",
-    );
-    let mut row = |label: &str, cell: &dyn Fn(&Projection<'_>) -> String| {
-        table.row(label, columns.iter().flatten().map(cell));
-    };
-    let count =
-        |nodes: Option<u32>| nodes.map_or_else(|| format!("over {NODES_MAX}"), |it| it.to_string());
-    row("Nodes", &|it| count(it.nodes()));
-    row("Limited by", &|it| {
-        if it.limit() == Resource::OtherThread {
-            return format!("the {} thread", it.session.other_thread().0);
+            costs,
         }
-        name(it.limit()).to_owned()
-    });
-    for resource in Resource::ALL {
-        row(&format!("Nodes for {}", name(resource)), &|it| {
-            count(it.nodes_for(resource))
+    }
+
+    /// Begins with the rows that both workloads have.
+    fn projected(fleet: Fleet, costs: &'a [Costs]) -> Self {
+        let mut columns = Self::new("Projected", fleet, costs);
+        columns.row("Nodes, with headroom", |it| {
+            count(it.nodes(&RESOURCES, HEADROOM))
+        });
+        let names = ["memory", "the shards", "the busiest other thread"];
+        for (resource, name) in RESOURCES.into_iter().zip(names) {
+            columns.row(&format!("Nodes for {name}"), |it| {
+                count(it.nodes(&[resource], HEADROOM))
+            });
+        }
+        columns.sized_row("Memory per node", |it, nodes| {
+            Bytes.format(it.memory_bytes(nodes))
+        });
+        columns.sized_row("Rate of the busiest shard", |it, nodes| {
+            PerSecond.format(it.shard_share(nodes) * fleet.messages_per_s)
+        });
+        columns
+    }
+
+    fn row(&mut self, label: &str, cell: impl Fn(&Projection<'_>) -> String) {
+        let fleet = self.fleet;
+        let cells = self
+            .costs
+            .iter()
+            .map(|costs| cell(&Projection { fleet, costs }));
+        self.table.row(label, cells);
+    }
+
+    /// A row about the cluster of the projected size.
+    fn sized_row(&mut self, label: &str, cell: impl Fn(&Projection<'_>, u32) -> String) {
+        self.row(label, |it| {
+            let nodes = it.nodes(&RESOURCES, HEADROOM);
+            nodes.map_or_else(|| "-".to_owned(), |nodes| cell(it, nodes))
         });
     }
-    row("Nodes if the shards' imbalance is serial work", &|it| {
-        count(it.nodes_if_serial())
-    });
-    row("Memory per node", &|it| {
-        Bytes.format_option(it.nodes().map(|nodes| it.memory_bytes(nodes)))
-    });
-    row("Network traffic per node", &|it| {
-        BytesPerSecond.format_option(it.nodes().map(|nodes| it.network_bytes_per_s(nodes)))
-    });
-    table
 }
 
-const fn name(resource: Resource) -> &'static str {
-    match resource {
-        Resource::Memory => "memory",
-        Resource::BusiestShard => "the busiest shard",
-        Resource::StoreWriter => "the store writer",
-        Resource::OtherThread => "any other thread",
-        Resource::AllCores => "total CPU time",
-    }
+fn count(nodes: Option<u32>) -> String {
+    nodes.map_or_else(|| format!("over {NODES_MAX}"), |it| it.to_string())
 }
 
-fn message_costs(measured: &Measured) -> Table {
-    let [clean, replicated] = &measured.sessions;
-    let samples = [
-        Some(&clean.paced),
-        Some(&replicated.paced),
-        replicated.saturated.as_ref(),
-    ];
+fn pairs(fleet: Fleet, costs: &[Costs]) -> Table {
+    let mut columns = Columns::projected(fleet, costs);
+    columns.row("Nodes, as full as in EMQ's test", |it| {
+        count(it.nodes(&RESOURCES, AS_PUBLISHED))
+    });
+    columns.row(&format!("Memory on each of {REPLICANTS} nodes"), |it| {
+        Bytes.format(it.memory_bytes(REPLICANTS))
+    });
+    columns.row(&format!("CPU usage on each of {REPLICANTS} nodes"), |it| {
+        Share.format(it.shard_utilization(REPLICANTS))
+    });
+    columns.table
+}
+
+fn replicated(fleet: Fleet, measured: &Measured) -> Table {
+    let mut columns = Columns::projected(fleet, &measured.fleet);
+    columns.row("Users and ACL rules on each node's disk", |_| {
+        Bytes.format(fleet.devices * measured.access_bytes)
+    });
+    columns.row("Traffic between zones: messages", |_| {
+        BytesPerSecond.format(fleet.messages_per_s * measured.message_link_bytes)
+    });
+    columns.row("Traffic between zones: keep-alives", |it| {
+        BytesPerSecond.format(it.pings_per_s() * measured.ping_link_bytes)
+    });
+    let statuses =
+        |it: &Projection<'_>, nodes| format!("{:.0} million", it.statuses_max(nodes) / 1e6);
+    columns.sized_row("Retained statuses that fit", statuses);
+    columns.row(&format!("The same with {NODES_MAX} nodes"), |it| {
+        statuses(it, NODES_MAX)
+    });
+    columns.table
+}
+
+fn unit_costs(fleet: Fleet, costs: &[Costs]) -> Table {
+    let mut columns = Columns::new("Cost", fleet, costs);
+    columns.row("Fixed CPU usage of a shard", |it| {
+        Share.format(it.costs.shard.utilization(0.0))
+    });
+    columns.row("Shard time per message", |it| {
+        Microseconds.format(it.costs.shard.message_us)
+    });
+    columns.row("Shard time per ping", |it| {
+        Microseconds.format(it.costs.ping_us)
+    });
+    columns.row("Busiest other thread, per message", |it| {
+        match it.costs.busiest_serial() {
+            Some((name, time)) => format!("{name}, {}", Microseconds.format(*time)),
+            None => "-".to_owned(),
+        }
+    });
+    columns.row("Session, with all copies", |it| {
+        Bytes.format(it.costs.session_bytes)
+    });
+    columns.row("Kernel socket", |it| Bytes.format(it.costs.socket_bytes));
+    columns.row("Filters per device, on every node", |it| {
+        Bytes.format(it.costs.filter_bytes)
+    });
+    columns.row("Retained status, on every node", |it| {
+        Bytes.format(it.costs.status_bytes)
+    });
+    columns.table
+}
+
+fn samples(all: &[Series]) -> Table {
     let mut table = Table::new(
-        "Per message of the cluster|Clean|Replicated|Replicated, 2 shards, writer saturated",
+        "Sample|Shards|Rate per shard|CPU usage of a shard|Fitted|All threads, per message",
     );
-    let mut row = |label: &str, unit: Unit, value: &dyn Fn(&Sample) -> f64| {
-        table.row(label, samples.map(|it| unit.format_option(it.map(value))));
-    };
-    row("Rate", PerSecond, &|it| it.messages_per_s);
-    row("CPU time of all threads", Microseconds, &|it| {
-        it.threads.total()
-    });
-    row("Median shard thread", Microseconds, &|it| {
-        it.threads.pool(SHARDS).median
-    });
-    for pool in replicated.paced.threads.pools() {
-        let busiest = |it: &Sample| it.threads.pool(pool).busiest;
-        if samples.into_iter().flatten().any(|it| busiest(it) >= 0.1) {
-            row(&format!("Busiest {pool} thread"), Microseconds, &busiest);
+    for series in all {
+        for sample in &series.samples {
+            let rate = sample.messages_per_s / f64::from(series.shards);
+            let cells = [
+                series.shards.to_string(),
+                PerSecond.format(rate),
+                Share.format(rate * shard_time(&sample.threads) / 1e6),
+                Share.format(series.shard().utilization(rate)),
+                Microseconds.format(sample.threads.total()),
+            ];
+            table.row(series.title, cells);
         }
     }
-    row(
-        "Busiest thread to the median shard of its node",
-        Ratio,
-        &|it| it.threads.imbalance(),
-    );
-    row("Syncs per 1,000 messages", Count, &|it| it.syncs * 1e3);
-    row("Client and cluster traffic", Bytes, &|it| it.network_bytes);
-    table
-}
-
-fn device_costs(it: &Measured) -> Table {
-    let mut table = Table::new("Per device|Memory");
-    for (label, bytes) in [
-        (
-            "Clean session over TCP, on three nodes together",
-            it.sessions[0].bytes,
-        ),
-        (
-            "Replicated session over TCP, on three nodes together",
-            it.sessions[1].bytes,
-        ),
-        (
-            "Retained status of 64 bytes, on every node",
-            it.status_bytes,
-        ),
-        ("Wildcard filter, on every other node", it.filter_bytes),
-    ] {
-        table.row(label, [Bytes.format(bytes)]);
-    }
-    table
-}
-
-fn transport_costs(measured: &Measured) -> Table {
-    let (mut table, costs) = (
-        Table::new("Added by the transport|TCP|TLS 1.3|QUIC"),
-        measured.transports,
-    );
-    table.row(
-        "Broker memory per connection",
-        costs.map(|it| Bytes.format(it.broker_bytes)),
-    );
-    table.row(
-        "Kernel memory per connection",
-        costs.map(|it| Bytes.format(it.kernel_bytes)),
-    );
-    table.row(
-        "CPU time per message",
-        costs.map(|it| Microseconds.format(it.message_us)),
-    );
     table
 }
