@@ -19,7 +19,10 @@ GUIDE = ROOT / "broker/docs/guide/sizing-and-tuning.md"
 # Both ends of a connection, in the kernel and in the two programs, with a broadcast in flight.
 CLIENT_KIB = 12
 POLL_S = 20
-EMULATION_SETTINGS = ("overload_protection.enable = false", "mqtt.idle_timeout = 150s", "shutdown.grace_period = 100s")
+# The keep-alive grows with the clients, so that their pings leave time for the rest.
+KEEP_ALIVE_MIN_S = 60
+CLIENTS_PER_KEEP_ALIVE_S = 5000
+CLIENTS_PER_KEEP_ALIVE_S_EMULATED = 500
 
 
 def package_of(skein: Path) -> bytes:
@@ -43,8 +46,8 @@ def tune(guest: Guest) -> None:
         )
     }
     if not has_kvm():
-        changes["Emulation is slow enough to count as overload, and makes pauses ten times as long"] = "\n".join(
-            f"echo '{setting}' >>/etc/skein/skein.conf" for setting in EMULATION_SETTINGS
+        changes["Emulation makes the pauses of a shutdown ten times as long"] = (
+            "echo 'shutdown.grace_period = 100s' >>/etc/skein/skein.conf"
         )
     # The last recipe starts the service.
     for heading in ("Kernel settings", "More than a million connections"):
@@ -58,7 +61,10 @@ def run_phases(guest: Guest, clients: int) -> int:
     """Relays the output of `phases.py` as it appears, and returns its exit code."""
     for name in ("phases.py", "programs.py", "wills.py", "scenario.toml"):
         guest.write(name, (HERE / name).read_bytes())
-    guest.run(f"touch output code; (set +e; python3 -u phases.py {clients} &>output; echo $? >code) &")
+    per_second = CLIENTS_PER_KEEP_ALIVE_S if has_kvm() else CLIENTS_PER_KEEP_ALIVE_S_EMULATED
+    keep_alive_s = max(KEEP_ALIVE_MIN_S, clients // per_second)
+    print(f"Keep-alive: {keep_alive_s} s", flush=True)
+    guest.run(f"touch output code; (set +e; python3 -u phases.py {clients} {keep_alive_s} &>output; echo $? >code) &")
     shown, code = 0, ""
     while not code:
         time.sleep(POLL_S)

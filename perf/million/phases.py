@@ -1,4 +1,4 @@
-"""The phases of `perf million`, which run inside the guest. The argument is the number of clients."""
+"""The phases of `perf million`, which run inside the guest. Arguments: the clients, and their keep-alive."""
 
 import json
 import re
@@ -56,22 +56,25 @@ class Checks:
 class Run:
     """The devices are numbered, and the first tenth of them drop. The publisher is one more connection."""
 
-    def __init__(self, clients: int) -> None:
+    def __init__(self, clients: int, keep_alive_s: int) -> None:
         self.clients, self.dropping, self.staying = clients, range(clients // 10), range(clients // 10, clients)
         self.checks = Checks()
         self.pid = unit("MainPID")
         wills.subscribe()
         self.empty = memory()
-        self.generator = Generator(clients)
+        self.generator = Generator(clients, keep_alive_s)
 
     def connect(self) -> None:
         files = number(Path(f"/proc/{self.pid}/limits").read_text(), "Max open files")
         self.checks.equal("open file limit", files, 4_194_304)
         self._await_generator("connections", self.clients + 1)
         self.checks.reaches("all subscribed", lambda: self.generator.is_in("hold"), True)
+        print(f"  connects refused and repeated: {self.generator.metric('connections_refused_total')}")
 
     def hold(self) -> None:
         time.sleep(HOLD_S)
+        self.checks.reaches("pings, up to one per device", lambda: min(pings(), self.clients), self.clients)
+        print(f"  pings: {pings()}")
         self._await_broker(self.clients)
 
     def broadcast(self) -> None:
@@ -130,12 +133,16 @@ class Run:
             print(f"  {name}: {used / 2**20:.1f} MiB, {(used - self.empty[name]) // devices} B more per device")
 
 
+def pings() -> int:
+    return broker_metric("mqtt_packets_pingreq_received_total")
+
+
 def queued_wills() -> int:
     return int(json.loads(api("/api/v5/clients/wills"))["mqueue_len"])
 
 
 def main() -> int:
-    run, began = Run(int(sys.argv[1])), time.monotonic()
+    run, began = Run(int(sys.argv[1]), int(sys.argv[2])), time.monotonic()
     for phase in (run.connect, run.hold, run.broadcast, run.list_clients, run.drop, run.stop, run.restart):
         print(f"[{time.monotonic() - began:.0f} s] {phase.__name__}")
         try:
@@ -145,6 +152,8 @@ def main() -> int:
             run.checks.failed.append(phase.__name__)
     print(f"[{time.monotonic() - began:.0f} s] warnings of the broker and the kernel")
     print(shell("journalctl -u skein -o cat -p warning -n 60; dmesg | grep -iE 'TCP:|out of memory' | tail"))
+    print("The order of silent shards and of the stop:")
+    print(shell("journalctl -u skein -o short-precise | grep -E 'shard_silent|(shard|broker)_stop' | tail -n 40"))
     print(f"FAILED: {'; '.join(run.checks.failed)}" if run.checks.failed else "ok")
     return int(bool(run.checks.failed))
 

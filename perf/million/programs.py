@@ -13,6 +13,7 @@ from urllib.request import Request, urlopen
 STALL_S = 600
 CGROUP = Path("/sys/fs/cgroup/system.slice/skein.service")
 GENERATOR_METRICS = "127.0.0.1:9400"
+CONNECT_ATTEMPTS = 20
 
 
 def shell(command: str) -> str:
@@ -54,15 +55,24 @@ def memory() -> dict[str, int]:
     }
 
 
+def scenario(keep_alive_s: int) -> str:
+    """Each repetition of the stage `connect` affects only the clients that are still offline."""
+    head, *stages = Path("scenario.toml").read_text().split("[[stage]]")
+    head = re.sub(r"keep_alive_s = \d+", f"keep_alive_s = {keep_alive_s}", head)
+    attempts = [it.replace('name = "', f'name = "{n + 1}. ') for n in range(CONNECT_ATTEMPTS) for it in stages[:2]]
+    return "[[stage]]".join([head, *attempts, *stages[2:]])
+
+
 class Generator:
     """`loadgen` running `scenario.toml`."""
 
-    def __init__(self, clients: int) -> None:
+    def __init__(self, clients: int, keep_alive_s: int) -> None:
+        Path("run.toml").write_text(scenario(keep_alive_s))
         # Real clients have processors of their own. These get priority, but do not preempt the broker for each packet.
         # With many source addresses, the kernel finds a free port at once.
         command = f"""
             prlimit --nofile={clients + 4096} nice -n -5 chrt --batch 0
-            ./loadgen run scenario.toml --scale {clients / 1e6} --source 127.0.1.1-127.0.4.254 --io epoll
+            ./loadgen run run.toml --scale {clients / 1e6} --source 127.0.1.1-127.0.4.254 --io epoll
             --interval 5s --prometheus {GENERATOR_METRICS} --json report.json --quiet
         """.split()
         print(*command)
