@@ -215,7 +215,7 @@ impl Bridge {
             .iter()
             .map(|node| json!({"node": node, "ids": [client_id(node)]}))
             .collect();
-        let mut connector = json!({"proto_ver": "v5", "clean_start": false, "static_clientids": ids, "max_inflight": 1024, "keepalive": "15s"});
+        let mut connector = json!({"proto_ver": "v5", "clean_start": false, "static_clientids": ids, "max_inflight": 1024});
         listener.configure(&mut connector);
         let mut publish = json!({"topic": "${topic}", "payload": "${payload}", "qos": "${qos}", "retain": "${flags.retain}"});
         let (mut marker, mut unmarked) = ("", "");
