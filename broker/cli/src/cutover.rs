@@ -154,6 +154,10 @@ impl Cutover {
         check(report)?;
         self.copy(report)?;
         self.bridge.drain(self.emqx.as_ref(), report)?;
+        if let Some(emqx) = self.emqx.as_ref().filter(|_| !force) {
+            // The copy can take minutes, in which a sleeping device may wake up.
+            sessions::report_connected(self, emqx, report)?;
+        }
         check(report)?;
         if let Some(emqx) = &self.emqx {
             // Last, because both brokers publish what becomes due from here on.

@@ -14,7 +14,7 @@ use crate::section::{Fields, text};
 const USERS: &str = "/authentication/password_based%3Abuilt_in_database";
 const ACL: &str = "/authorization/sources/built_in_database";
 
-const EXPORT_USERS: &str = r#"emqx eval 'file:write_file("/tmp/users.json", emqx_utils_json:encode([#{user_id => U, password_hash => H, salt => S, is_superuser => A} || {user_info, {G, U}, H, S, A} <- ets:tab2list(emqx_authn_mnesia), atom_to_list(G) =:= "mqtt:global"]))'"#;
+const EXPORT_USERS: &str = r#"emqx eval 'F = "/tmp/users.json", ok = file:write_file(F, ""), ok = file:change_mode(F, 8#600), file:write_file(F, emqx_utils_json:encode([#{user_id => U, password_hash => H, salt => S, is_superuser => A} || {user_info, {G, U}, H, S, A} <- ets:tab2list(emqx_authn_mnesia), atom_to_list(G) =:= "mqtt:global"]))'"#;
 
 /// Sends a request below `/api/v5`: `GET` to the path, or `POST` if there is a body. Gives the JSON of the answer.
 pub type Request<'a> = &'a mut dyn FnMut(&str, Option<&Value>) -> Result<Value, RequestError>;

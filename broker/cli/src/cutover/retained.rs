@@ -166,7 +166,10 @@ fn add_undelivered(
     });
     for (index, row) in listed.iter().enumerate() {
         if index % 1000 == 0 {
-            report.progress(format!("Reading retained messages through the API, without their properties: {index} of {}", listed.len()))?;
+            report.progress(format!(
+                "Reading new or undelivered retained messages through the API: {index} of {}",
+                listed.len()
+            ))?;
         }
         let topic = text(&row["topic"]);
         match emqx.find(&message_path(topic))? {

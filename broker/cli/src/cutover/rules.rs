@@ -42,22 +42,44 @@ pub(super) fn exclude(
 /// Adds to the statement's `WHERE` clause. `None` if an alias gives `clientid` another meaning.
 fn with_condition(sql: &str, condition: &str) -> Option<String> {
     let tokens = tokens(sql);
-    let is = |token: &(usize, &str), word: &str| token.1.eq_ignore_ascii_case(word);
-    let is_column = |token: &(usize, &str)| token.1.trim_matches(['"', '\'']) == "clientid";
-    if tokens
-        .windows(3)
-        .any(|it| !is_column(&it[0]) && is(&it[1], "as") && is_column(&it[2]))
-    {
+    if hides_client_id(&tokens) {
         return None;
     }
     // The line breaks end a trailing comment.
-    Some(match tokens.iter().find(|token| is(token, "where")) {
-        Some((start, word)) => {
-            let (head, tail) = sql.split_at(start + word.len());
-            format!("{head} {condition} AND ({tail}\n)")
+    Some(
+        match tokens
+            .iter()
+            .find(|token| token.1.eq_ignore_ascii_case("where"))
+        {
+            Some((start, word)) => {
+                let (head, tail) = sql.split_at(start + word.len());
+                format!("{head} {condition} AND ({tail}\n)")
+            }
+            None => format!("{sql}\nWHERE {condition}"),
+        },
+    )
+}
+
+/// Whether another expression has the alias `clientid`, with or without `AS`.
+fn hides_client_id(tokens: &[(usize, &str)]) -> bool {
+    let (mut field, mut depth) = (Vec::new(), 0_i32);
+    for (_, token) in tokens.iter().skip(1) {
+        match token.to_ascii_lowercase().as_str() {
+            "(" | "[" => depth += 1,
+            ")" | "]" => depth -= 1,
+            "as" => {}
+            end @ ("," | "from" | "do" | "incase") if depth == 0 => {
+                let is_hidden =
+                    field.last() == Some(&"clientid") && field.iter().any(|it| *it != "clientid");
+                if is_hidden || end != "," {
+                    return is_hidden;
+                }
+                field.clear();
+            }
+            _ => field.push(token.trim_matches(['"', '\''])),
         }
-        None => format!("{sql}\nWHERE {condition}"),
-    })
+    }
+    false
 }
 
 /// The words, paths, quoted texts and symbols of a statement, with their offsets.

@@ -7,7 +7,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use super::{Cutover, Report, items, message, rows, text};
+use super::{Cutover, Report, items, message, rows, text, unix_ms};
 use crate::broker::{Broker, CliError, encoded, parse_response};
 use crate::emqx::Emqx;
 
@@ -33,7 +33,7 @@ pub(super) fn copy(
     report.count("persistent_sessions", sessions.len());
     // What EMQX still queues for a client that has moved has reached it through the bridge.
     let new = new_clients(&cutover.skein)?;
-    sessions.retain(|it| new.get(id(it)).is_none_or(is_copy));
+    sessions.retain(|it| new.get(id(it)).is_none_or(|new| follows_emqx(it, new)));
     for (index, batch) in sessions.chunks(CONCURRENCY).enumerate() {
         if index % 16 == 0 {
             report.progress(format!(
@@ -107,7 +107,10 @@ pub(super) fn compare(
             continue;
         };
         let key = (id(&row), filter(&row));
-        if is_persistent(client) && new.get(key.0).is_some_and(is_copy) && !ours.contains(&key) {
+        if is_persistent(client)
+            && new.get(key.0).is_some_and(|new| follows_emqx(client, new))
+            && !ours.contains(&key)
+        {
             report.problem(
                 "Subscriptions that Skein lacks; `start` copies them",
                 format!("{}: {}", key.0, key.1),
@@ -147,6 +150,9 @@ fn copy_one(
     let subscriptions = items(&subscriptions)
         .iter()
         .map(|it| pick(it, &["topic", "qos", "nl", "rap", "rh"]));
+    if earlier.is_some_and(|it| !is_copy(it)) {
+        return add_subscriptions(&cutover.skein, client, subscriptions);
+    }
     let mut session = pick(
         client,
         &[
@@ -199,6 +205,24 @@ fn copy_one(
         let why =
             "the client moved during the copy, and may lack messages that are in EMQX's queue";
         return Err(CliError::Refused(why.to_owned()));
+    }
+    Ok(())
+}
+
+/// Adds what a client has subscribed to since it moved back. Its queue in Skein stays.
+fn add_subscriptions(
+    skein: &Broker,
+    client: &Value,
+    subscriptions: impl Iterator<Item = Value>,
+) -> Result<(), CliError> {
+    let path = format!("/api/v5/clients/{}", encoded(id(client)));
+    let present = skein.read(&format!("{path}/subscriptions"))?;
+    let present: BTreeSet<_> = items(&present).iter().map(filter).collect();
+    for mut row in subscriptions.filter(|it| !present.contains(&filter(it))) {
+        // The request adds the mount point, and EMQX has sent the retained messages.
+        let topic = text(&row["topic"]).replacen(text(&client["mountpoint"]), "", 1);
+        (row["topic"], row["rh"]) = (json!(topic), json!(2));
+        skein.request("POST", &format!("{path}/subscribe"), &row.to_string())?;
     }
     Ok(())
 }
@@ -281,6 +305,12 @@ fn is_persistent(client: &Value) -> bool {
 /// Whether this session of Skein is a copy that no client has resumed.
 fn is_copy(client: &Value) -> bool {
     client["imported"] == true
+}
+
+/// Whether EMQX has the client's current session: the client has not moved, or has moved back.
+fn follows_emqx(old: &Value, new: &Value) -> bool {
+    let last_seen = unix_ms(&new["connected_at"]).or_else(|| unix_ms(&new["disconnected_at"]));
+    is_copy(new) || (!is_connected(new) && unix_ms(&old["connected_at"]) > last_seen)
 }
 
 /// An object with those of `names` that `row` has.

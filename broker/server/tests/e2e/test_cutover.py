@@ -161,13 +161,16 @@ def test_rules_of_emqx_change_only_on_request(broker, emqx):
         'SELECT payload.where FROM "where"',
         "SELECT ' where ' AS a FROM \"t\" where a = 1 OR b = 2",
         'SELECT payload.id AS clientid FROM "t"',
+        'SELECT qos, lower(clientid) clientid, topic FROM "t"',
+        "SELECT 'x' + clientid AS clientid FROM \"t\"",
+        'SELECT clientid, clientid AS clientid, concat(clientid, topic) AS a FROM "t"',
     ]
     rules = emqx.paged["/rules"] = [{"id": f"r{number}", "sql": sql} for number, sql in enumerate(statements)]
-    assert cutover(broker, "start", *emqx.where, code=1)[0] == ["r0", "r1", "r2"]
+    assert cutover(broker, "start", *emqx.where, code=1)[0] == [it["id"] for it in rules]
     assert [it["sql"] for it in rules] == statements
     condition = f"(is_null(clientid) OR (clientid <> '{emqx.bridge}' AND clientid <> 'skein-cutover'))"
     for _ in range(2):
-        assert cutover(broker, "start", *emqx.where, "--update-rules", code=1)[0] == ["r2"]
+        assert cutover(broker, "start", *emqx.where, "--update-rules", code=1)[0] == ["r2", "r3", "r4"]
         assert rules[0]["sql"] == f"{statements[0]}\nWHERE {condition}"
         assert rules[1]["sql"] == f"SELECT ' where ' AS a FROM \"t\" where {condition} AND ( a = 1 OR b = 2\n)"
     assert ok(broker, "GET", "/connectors") == []
@@ -211,6 +214,23 @@ def test_sessions_and_delayed_messages_are_copied_once(broker, mosquitto, emqx):
     for name, expected in (("asleep", backlog), ("early", []), ("late", []), ("slow", [b"dropped by EMQX"])):
         broker.client().publish(name, "end", 1)
         assert broker.client(name, **PERSISTENT).payloads(len(expected) + 1) == [*expected, b"end"]
+
+
+def test_a_client_that_moved_back_keeps_its_new_subscriptions(broker, emqx):
+    cutover(broker, "start", *emqx.where)
+    for name, hours in (("back", 1), ("moved", -1)):
+        client = broker.client(name, **PERSISTENT)
+        client.subscribe(("old", 1))
+        client.disconnect()
+        emqx.paged["/clients"].append({"clientid": name, "connected_at": hours_from_now(hours), "expiry_interval": 60})
+        emqx.plain[f"/clients/{name}/subscriptions"] = rows = [{"clientid": name, "topic": "new", "qos": 1}]
+        emqx.paged["/subscriptions"] += rows
+    until(lambda: not any(it["connected"] for it in ok(broker, "GET", "/clients")["data"]), "both are offline")
+    assert cutover(broker, "verify", *emqx.where, code=1)[0] == ["back: new"]
+    cutover(broker, "start", *emqx.where)
+    broker.client().publish_many([("new", b"new"), ("old", b"old")])
+    assert sorted(broker.client("back", **PERSISTENT).payloads(2)) == [b"new", b"old"]
+    assert [it["topic"] for it in ok(broker, "GET", "/clients/moved/subscriptions")] == ["old"]
 
 
 def test_an_archive_of_emqx_is_recognized(broker):
