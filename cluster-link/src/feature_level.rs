@@ -36,8 +36,20 @@ impl FeatureLevel {
     /// Streams have stored metadata, epochs and a topic index, and their leaders take commands.
     pub const STREAM_METADATA: Self = Self(2);
 
+    /// Topics and client IDs may have control characters, and proxies forward packets with wrong flags.
+    pub const LENIENT_PACKETS: Self = Self(3);
+
+    /// Nodes announce which partitions subscribe to a filter, so a partition without a leader stops no other.
+    pub const PARTITION_MARKS: Self = Self(3);
+
+    /// Two nodes that both support this level compress their heartbeats and other consensus requests.
+    pub const COMPRESSED_REQUESTS: Self = Self(3);
+
+    /// There may be more than 500,000 built-in ACL rules and 10,000 bans.
+    pub const LARGE_ACCESS_TABLES: Self = Self(3);
+
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::MAP_DELTAS;
+    pub const LATEST: Self = Self::PARTITION_MARKS;
 }
 
 impl Default for FeatureLevel {

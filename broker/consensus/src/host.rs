@@ -27,11 +27,12 @@ pub trait Host: Send + Sync + 'static {
     fn is_draining(&self) -> bool;
 
     /// Passes `request` to [`crate::Consensus::handle`] on `node`, and returns the result.
+    /// `may_compress` is true if neither can contain secrets.
     ///
     /// # Errors
     ///
     /// If the node can't be reached.
-    async fn call(&self, node: &str, request: Vec<u8>) -> io::Result<Vec<u8>>;
+    async fn call(&self, node: &str, request: Vec<u8>, may_compress: bool) -> io::Result<Vec<u8>>;
 
     /// The Unix time in milliseconds.
     fn now_ms(&self) -> u64;

@@ -52,6 +52,27 @@ pub(crate) enum MemberRequest {
     Adopt(Box<(Status, Arc<State>)>),
 }
 
+impl Request {
+    /// Whether the request or its response may contain configuration values, which include secrets.
+    pub(crate) fn carries_configuration(&self) -> bool {
+        match self {
+            Self::Status | Self::Report(_) => false,
+            Self::State | Self::Adopt(_) => true,
+            Self::Member(_, request) => match &**request {
+                MemberRequest::Append(request) => !request.entries.is_empty(),
+                MemberRequest::Snapshot(..)
+                | MemberRequest::Propose(_)
+                | MemberRequest::Adopt(_) => true,
+                MemberRequest::PreVote(_)
+                | MemberRequest::Vote(_)
+                | MemberRequest::Transfer(_)
+                | MemberRequest::Version
+                | MemberRequest::Retire(_) => false,
+            },
+        }
+    }
+}
+
 pub(crate) fn json<T: Serialize, E: ToString>(result: Result<T, E>) -> Result<Value, String> {
     let value = result.map_err(|error| error.to_string())?;
     serde_json::to_value(value).map_err(|error| error.to_string())
@@ -64,8 +85,9 @@ pub(crate) async fn call<T: DeserializeOwned>(
     request: &Request,
     time: Duration,
 ) -> Result<T, String> {
+    let may_compress = !request.carries_configuration();
     let request = serde_json::to_vec(request).map_err(|error| error.to_string())?;
-    let response = tokio::time::timeout(time, host.call(node, request)).await;
+    let response = tokio::time::timeout(time, host.call(node, request, may_compress)).await;
     let response = response.map_err(|_| "the request timed out".to_owned())?;
     let response = response.map_err(|error| error.to_string())?;
     serde_json::from_slice(&response).map_err(|error| error.to_string())?

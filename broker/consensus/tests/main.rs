@@ -77,7 +77,7 @@ impl Host for Link {
         net.draining.contains(&self.1)
     }
 
-    async fn call(&self, node: &str, request: Vec<u8>) -> io::Result<Vec<u8>> {
+    async fn call(&self, node: &str, request: Vec<u8>, _: bool) -> io::Result<Vec<u8>> {
         let reach = || {
             self.0
                 .lock()

@@ -38,7 +38,7 @@ pub use balance::{BalanceDefect, run_balance};
 pub use defect::Defect;
 pub use replicated::{
     ReplicatedDefect, ReplicatedRun, ReplicatedStats, find_violation, run_permanent_fault,
-    run_replicated,
+    run_replicated, run_zone_loss,
 };
 pub use run::{Failure, run};
 pub use stats::Stats;

@@ -109,6 +109,14 @@ pub fn run_permanent_fault(seed: u64, with_trace: bool) -> ReplicatedRun {
     run(context)
 }
 
+/// Runs one seed in which, besides the other faults, all replicas of a partition fail while a majority of the voters remains.
+#[must_use]
+pub fn run_zone_loss(seed: u64, with_trace: bool) -> ReplicatedRun {
+    let mut context = Context::new(seed, with_trace);
+    context.choose_zone_loss();
+    run(context)
+}
+
 fn run(context: Context) -> ReplicatedRun {
     let mut world = World::new(context);
     let violation = catch_panic(|| world.run()).err();

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_sim::{run_permanent_fault, run_replicated};
+use broker_sim::{run_permanent_fault, run_replicated, run_zone_loss};
 
 use crate::seeds::{default_seeds, selected};
 
@@ -87,6 +87,22 @@ parts! {
     sessions_survive_faults_in_part_1 = 1,
     sessions_survive_faults_in_part_2 = 2,
     sessions_survive_faults_in_part_3 = 3,
+}
+
+/// By default this runs a sixteenth of the seeds, and at least two.
+#[test]
+fn sessions_survive_the_loss_of_a_zone_in_part_0() {
+    let seeds = selected().unwrap_or_else(|| 0..(default_seeds().end / 16).max(2));
+    let count = seeds.end - seeds.start;
+    let (mut failed, mut suspensions) = (Vec::new(), 0);
+    for seed in seeds {
+        let run = run_zone_loss(seed, count == 1);
+        print!("{}", run.trace);
+        failed.extend(run.violation.map(|it| format!("SIM_SEED={seed}: {it}")));
+        suspensions += run.stats.leaderless_suspensions;
+    }
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    assert!(suspensions > 0 || count < COVERING_SEEDS / 16);
 }
 
 /// By default this runs an eighth of the seeds, and at least one for each fault.

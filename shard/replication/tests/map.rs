@@ -78,6 +78,26 @@ fn replicas_go_to_different_racks_by_weight() {
 }
 
 #[test]
+fn racks_are_too_few_if_named_and_shared_by_replicas() {
+    for (racks, expected) in [
+        ("a,b,c,c", None),
+        (",,,", None),
+        ("a,b", None),
+        ("a,a,b,b", Some(2)),
+        ("a,,", Some(2)),
+    ] {
+        let founders = (1..)
+            .zip(racks.split(','))
+            .map(|(number, rack)| Registration {
+                rack: rack.into(),
+                ..registration(number)
+            });
+        let map = PartitionMap::new(8, 3, founders).unwrap();
+        assert_eq!(map.too_few_racks(), expected, "{racks}");
+    }
+}
+
+#[test]
 fn a_failover_spreads_the_failed_nodes_partitions_and_moves_no_other() {
     let before = new_map(240, 3);
     assert_eq!([1, 2, 3].map(|it| led_by(&before, it)), [80; 3]);

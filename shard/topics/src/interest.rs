@@ -2,6 +2,7 @@
 
 mod exact;
 mod nodes;
+mod partitions;
 mod prefixes;
 mod remote;
 mod replicated;
@@ -29,6 +30,7 @@ use crate::{
 };
 
 pub use self::nodes::InterestChange;
+pub use self::partitions::{LEADERLESS_GROUP, Leaderless, PLACEHOLDER_PREFIX};
 pub(crate) use self::prefixes::FilterRoutes;
 pub use self::remote::node_shard;
 pub use self::walk::ScanPosition;
@@ -316,7 +318,7 @@ impl Interest {
             let was_wanted = is_announcing && self.owned.exact.has(hash);
             let changed = exact(&mut self.owned.exact, hash);
             if is_announcing && self.owned.exact.has(hash) != was_wanted {
-                self.announce_exact(!was_wanted, filter, hash);
+                self.announce_exact(!was_wanted, hash);
             }
             self.changed(key, changed);
             return changed;

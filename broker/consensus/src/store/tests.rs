@@ -78,6 +78,11 @@ async fn a_log_of_format_2_yields_the_stored_partition_map() {
     replay("tests/formats/2", FeatureLevel::MAP_DELTAS).await;
 }
 
+#[tokio::test]
+async fn a_log_of_format_3_yields_the_stored_partition_map() {
+    replay("tests/formats/3", FeatureLevel::PARTITION_MARKS).await;
+}
+
 async fn replay(folder: &str, level: FeatureLevel) {
     let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     let (mut log, machine) = Folder::new(sample).open().await.unwrap().unwrap();

@@ -15,7 +15,7 @@ use crate::rng::Rng;
 use crate::timing;
 
 /// The highest feature level of this version.
-const NEW_LEVEL: u64 = 2;
+const NEW_LEVEL: u64 = 3;
 
 /// What happens to a node in one phase.
 #[derive(Clone, Copy, Debug)]

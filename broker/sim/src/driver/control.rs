@@ -46,7 +46,9 @@ impl Driver {
             | ControlOutput::DeniedMore(_)
             | ControlOutput::GroupSeen
             | ControlOutput::Hook { .. }
+            | ControlOutput::LoadRules { .. }
             | ControlOutput::Replaced(_)
+            | ControlOutput::RulesApplied(_)
             | ControlOutput::Rule(_)
             | ControlOutput::Traced(_) => return,
             ControlOutput::Stopped => {

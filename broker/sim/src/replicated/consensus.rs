@@ -213,6 +213,9 @@ impl Consensus {
                 if leader.epoch == map.version().as_epoch() {
                     context.stats.failovers += u64::from(!is_move && !is_suspension);
                     context.stats.suspensions += u64::from(is_suspension);
+                    context.stats.leaderless_suspensions += u64::from(
+                        is_suspension && map.partitions().any(|(_, it)| it.leader.is_none()),
+                    );
                     context.stats.moves += u64::from(is_move);
                     appointed = Some(leader.member.node);
                 }

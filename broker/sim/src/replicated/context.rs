@@ -33,6 +33,8 @@ pub struct ReplicatedStats {
     pub moves: u64,
     /// Partitions that were suspended or resumed.
     pub suspensions: u64,
+    /// Partitions that were suspended or resumed while another had no leader.
+    pub leaderless_suspensions: u64,
     /// Dropped replicas that were cleared.
     pub cleared: u64,
     /// Machines that were not in the first map.
@@ -136,6 +138,7 @@ pub(super) struct Context {
     /// Whether a rule buffers all messages, which rules out the fast path.
     pub(super) has_rule: bool,
     pub(super) has_streams: bool,
+    pub(super) loses_zones: bool,
     /// Whether the delay between clean sessions is measured.
     pub(super) has_clean_traffic: bool,
     /// The silence after which gossip reports a node as down. After twice that, it forgets the node.
@@ -198,10 +201,16 @@ impl Context {
             log_bytes_max: partition_bytes * u64::from(PARTITIONS),
             has_backlog: variant == 0,
             has_rule: seed % 5 < 2,
+            loses_zones: false,
             has_streams: seed % 7 < 2,
             has_clean_traffic: is_large || variant % 2 == 1,
             gossip_timeout,
         }
+    }
+
+    pub(super) const fn choose_zone_loss(&mut self) {
+        (self.machines, self.cores) = (VOTERS_MAX + 1, VOTERS_MAX + 1);
+        self.loses_zones = true;
     }
 
     pub(super) fn choose_permanent_fault(&mut self, seed: u64) {

@@ -3,7 +3,7 @@
 use cluster_link::NodeId;
 use wire_message::Instant;
 
-use super::context::{Context, label, machine_index, successor};
+use super::context::{Context, VOTERS_MAX, label, machine_index, successor};
 use super::network::{Role, Segment};
 use super::node::Persisted;
 use super::world::World;
@@ -170,6 +170,10 @@ impl World {
         let Some(target) = self.schedule.poll(machines, context) else {
             return;
         };
+        if context.loses_zones && self.lose_zone(target) {
+            return;
+        }
+        let context = &mut self.context;
         let faults = FAULTS
             .into_iter()
             .flat_map(|(fault, weight)| core::iter::repeat_n(fault, weight));
@@ -199,6 +203,38 @@ impl World {
             self.roaming.note_absence(target, context.now, until);
         }
         self.apply_fault(fault, [target, other], until);
+    }
+
+    /// Takes all replicas of one of the target's partitions from a healthy cluster, unless all of them vote.
+    fn lose_zone(&mut self, target: usize) -> bool {
+        let partitions = self.consensus.map().partitions();
+        let zone = partitions
+            .map(|(_, it)| it.replicas.iter().copied().map(machine_index).collect())
+            .find(|it: &Vec<_>| it.contains(&target) && it.contains(&VOTERS_MAX));
+        let Some(zone) = zone.filter(|_| self.consensus.is_fully_replicated()) else {
+            return false;
+        };
+        for machine in zone {
+            let faults = [
+                Fault::Crash,
+                Fault::Crash,
+                Fault::Isolation,
+                Fault::ConsensusCut,
+            ];
+            let (fault, until) = (
+                self.context.rng.pick(&faults),
+                self.context.after(3000, 7000),
+            );
+            self.context.log(format_args!(
+                "fault {fault:?} on machine {} of a zone",
+                machine + 1
+            ));
+            if fault == Fault::Isolation {
+                self.roaming.note_absence(machine, self.context.now, until);
+            }
+            self.apply_fault(fault, [machine; 2], until);
+        }
+        true
     }
 
     fn apply_fault(&mut self, fault: Fault, pair: [usize; 2], until: Instant) {

@@ -6,6 +6,7 @@ mod evacuation;
 mod failover;
 mod frames;
 mod idle;
+mod leaderless;
 mod links;
 mod nodes;
 mod partition_count;

@@ -18,6 +18,15 @@ impl PartitionMap {
         self.nodes.values().map(|node| &node.registration)
     }
 
+    /// The number of racks, if any is named and they are too few to keep the replicas of a partition apart.
+    #[must_use]
+    pub fn too_few_racks(&self) -> Option<usize> {
+        let nodes = || self.registrations().filter(|it| it.weight > 0);
+        let racks: BTreeSet<_> = nodes().map(|it| it.rack.as_str()).collect();
+        let copies = self.replication_factor.min(nodes().count());
+        (racks.len() < copies && racks.iter().any(|it| !it.is_empty())).then_some(racks.len())
+    }
+
     /// Whether other live nodes can take all replicas of a node.
     #[must_use]
     pub fn can_replace(&self, node: NodeId) -> bool {

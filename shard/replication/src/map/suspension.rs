@@ -15,10 +15,16 @@ impl PartitionMap {
 
     /// The partitions that lack live in-sync replicas. `None` if suspending them would help no other partition.
     pub(crate) fn due_for_suspension(&self) -> Option<BTreeSet<PartitionId>> {
-        let blocked = self.select(|it| {
+        let mut blocked = self.select(|it| {
             it.isr.len() < it.min_isr || it.isr.iter().any(|id| self.live_node(*id).is_none())
         });
-        (self.can_suspend() && blocked.len() < self.partitions.len()).then_some(blocked)
+        let is_useful = self.can_suspend() && blocked.len() < self.partitions.len();
+        // The state changes only with a leader epoch.
+        blocked.retain(|id| {
+            self.partition(*id)
+                .is_some_and(|it| it.leader.is_some() || it.is_suspended)
+        });
+        is_useful.then_some(blocked)
     }
 
     /// Begins a leader epoch for each partition whose state changes, which fences what its leader did before.
@@ -30,23 +36,31 @@ impl PartitionMap {
             return Err(MapError::UnknownPartition(*id));
         }
         let changed = &self.suspended() ^ partitions;
-        if changed.is_empty() || !self.can_suspend() {
+        let leaderless = self.select(|it| it.leader.is_none());
+        if changed.is_empty() || !changed.is_disjoint(&leaderless) || !self.can_suspend() {
             return Err(MapError::Stale);
         }
         for id in changed {
             let partition = &mut self.partitions[usize::from(id.0)];
             partition.is_suspended = partitions.contains(&id);
-            let leader = partition.leader.expect("every partition has a leader");
+            let leader = partition
+                .leader
+                .expect("every changed partition has a leader");
             self.appoint(id.0.into(), leader.member, Version(self.version.0 + 1));
         }
         Ok(())
     }
 
-    /// No shard adopts a map in which a partition has no leader, so the fenced leaders would have no successors.
+    /// Whether new leaders can begin to serve. Level 2 only, and below: they wait until every partition has one.
+    #[must_use]
+    pub fn can_be_adopted(&self) -> bool {
+        self.level >= FeatureLevel::PARTITION_MARKS
+            || self.partitions.iter().all(|it| it.leader.is_some())
+    }
+
     fn can_suspend(&self) -> bool {
         // Level 1 only: the check of the level.
-        self.level >= FeatureLevel::SELF_HEALING
-            && self.partitions.iter().all(|it| it.leader.is_some())
+        self.level >= FeatureLevel::SELF_HEALING && self.can_be_adopted()
     }
 
     fn select(&self, is_selected: impl Fn(&Partition) -> bool) -> BTreeSet<PartitionId> {

@@ -145,10 +145,10 @@ impl Interest {
     }
 
     /// Queues the announcement of an added or removed exact filter.
-    pub(super) fn announce_exact(&mut self, is_wanted: bool, filter: FilterRef<'_>, hash: u64) {
+    pub(super) fn announce_exact(&mut self, is_wanted: bool, hash: u64) {
         let change = InterestChange {
             is_wanted,
-            key: filter_key(filter, self.seed),
+            key: FilterKey::Exact(Bucket::of(hash)),
             interest_entry: InterestEntry::Exact(truncate_hash(hash)),
             place: ScanPosition::of_exact(hash),
         };

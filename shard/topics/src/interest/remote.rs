@@ -5,6 +5,7 @@ use cluster_link::{Peer, PeerSet};
 use wire_message::{FilterRef, Seed, ShardId, ShardSet};
 
 use super::nodes::InterestChange;
+use super::partitions::Leaderless;
 use crate::index::group_hash;
 use crate::{DepthSet, GroupRoute, GroupShard, Route, TopicKey};
 
@@ -28,7 +29,7 @@ pub fn node_shard(peer: Peer, shards: usize) -> ShardId {
 pub(super) struct RemoteNodes {
     pub(super) filters: RemoteInterest,
     shards: usize,
-    seed: Seed,
+    pub(super) seed: Seed,
     /// The key depths of remote filters, possibly including removed ones.
     pub(super) depths: DepthSet,
     /// Whether changes must be announced to other nodes.
@@ -37,6 +38,7 @@ pub(super) struct RemoteNodes {
     pub(super) announces_marks: bool,
     /// The shards that every route includes as persistent destinations, whatever their interest.
     pub(super) fallback: Option<ShardSet>,
+    pub(super) leaderless: Vec<Leaderless>,
     pub(super) changes: Vec<InterestChange>,
 }
 
@@ -56,6 +58,7 @@ impl RemoteNodes {
             is_announcing: false,
             announces_marks: false,
             fallback: None,
+            leaderless: Vec::new(),
             changes: Vec::new(),
         }
     }
@@ -75,6 +78,9 @@ impl RemoteNodes {
     pub(super) fn route_of_wildcard(&self, filter: FilterRef<'_>, route: &mut Route) {
         let (wanted, marked) = self.filters.lookup_wildcard(filter.as_str());
         self.add_wanted(&wanted, || marked, route);
+        if !self.leaderless.is_empty() {
+            self.add_leaderless(filter.as_str(), &wanted, marked, route);
+        }
         if let Some(fallback) = &self.fallback {
             route.shards.union_with(fallback);
             route.persistent.union_with(fallback);
@@ -115,6 +121,11 @@ impl RemoteNodes {
     }
 
     fn add_fallback(&self, key: TopicKey<'_>, route: &mut Route) {
+        if !self.leaderless.is_empty() && !is_local(key) {
+            let wanted = self.wanted(key);
+            let marked = self.filters.persistent(key.hash(), &wanted);
+            self.add_leaderless(key.topic().as_str(), &wanted, marked, route);
+        }
         if let Some(fallback) = &self.fallback
             && !is_local(key)
         {

@@ -126,7 +126,9 @@ impl CleanClient {
         context: &mut Context,
     ) {
         let (probe, mut bytes) = (packet(PROBE_TOPIC, Qos::AtLeastOnce, b"probe"), Vec::new());
+        // An exchange can't recover the filters of a partition without a leader.
         if self.exchange.is_none()
+            && map.partitions().all(|(_, it)| it.leader.is_some())
             && self.is_ready()
             && self.protocol.unfinished() == 0
             && node

@@ -6,6 +6,7 @@
 //! | `readiness` | when all stored filters are known | `interest` |
 //! | `kept_filters` | a deposed leader's filters | `interest` |
 //! | `placeholders` | the filters of suspended partitions | `leadership`, `routing` |
+//! | `last_leaders` | the filters of partitions without a leader | `readiness` |
 //! | `unloading` | lost partitions that are still in memory | `leadership` |
 //! | `outbox` | the order of QoS 2 messages and wills | `forwarding` |
 //! | `producer`, `picks`, `confirmations` | unconfirmed messages | `routing`, `addressed` |
@@ -31,6 +32,7 @@ mod groups;
 mod import;
 mod interest;
 mod kept_filters;
+mod last_leaders;
 mod leadership;
 mod limits;
 mod outbox;

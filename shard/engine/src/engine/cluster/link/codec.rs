@@ -235,7 +235,8 @@ impl DecodedPayload {
         clock: WallClock,
         now: Instant,
     ) -> Result<Self, LinkError> {
-        let topic = TopicRef::from_bytes(payload.topic).map_err(|_| LinkError::Malformed)?;
+        let topic =
+            TopicRef::from_bytes_lenient(payload.topic).map_err(|_| LinkError::Malformed)?;
         let message = MessageRef {
             topic,
             payload: payload.payload,

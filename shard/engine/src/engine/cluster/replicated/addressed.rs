@@ -65,26 +65,6 @@ impl Cluster {
         let leader = (*view.leaders.get(usize::from(partition.0))?)?;
         (!view.suspended.contains(&partition)).then_some(leader)
     }
-
-    /// For each partition, the local shard or the node that leads it.
-    pub(super) fn leader_shards(&self) -> Vec<Option<ShardId>> {
-        let count = self
-            .replicated
-            .as_ref()
-            .map_or(0, |it| it.settings.partitions);
-        (0..count)
-            .map(|id| self.leader_shard(PartitionId(id)))
-            .collect()
-    }
-
-    fn leader_shard(&self, partition: PartitionId) -> Option<ShardId> {
-        let state = self.replicated.as_ref()?;
-        let node = state.store.map()?.partition(partition)?.leader?.member.node;
-        if node == state.settings.member.node {
-            return Some(partition.shard(self.members.own_shards()));
-        }
-        Some(self.members.node_shard(self.members.peer(node)?))
-    }
 }
 
 impl Engine {
@@ -133,12 +113,12 @@ impl Engine {
     ) -> bool {
         // Even if that leader is deposed: it may still commit a later number, which would make this one a duplicate.
         let leaders = &self.cluster.replication().producer.view().leaders;
-        let to = leaders
+        let leader = leaders
             .get(usize::from(partition_of(tag.target).0))
-            .copied()
-            .flatten();
-        let waits = to.and_then(|to| {
-            self.transmit_to(to, &mut Envelope::shared(message, now), tag, now, out)
+            .copied();
+        let waits = leader.and_then(|leader| match leader {
+            Some(to) => self.transmit_to(to, &mut Envelope::shared(message, now), tag, now, out),
+            None => Some(Watermarks::NONE),
         });
         if let Some(waits) = &waits {
             let producer = &mut self.cluster.replication().producer;

@@ -64,9 +64,9 @@ impl Cluster {
         if let Some(state) = &mut self.replicated {
             let since = state.kept_filters.since(state.settings.generation.stamp());
             state.readiness.check_own_stamp(shard, since);
-            router
-                .interest_mut()
-                .set_fallback(state.readiness.fallback());
+            let interest = router.interest_mut();
+            interest.set_fallback(state.readiness.fallback());
+            interest.set_leaderless(state.readiness.leaderless());
         }
     }
 
@@ -105,7 +105,7 @@ impl Cluster {
         self.replication().readiness.enqueue(from, id);
     }
 
-    /// The current view, if there is work to do, and whether all partitions have leaders and this shard has loaded its own.
+    /// The current view, if there is work to do, and whether this shard has loaded its partitions.
     pub(super) fn view_to_advance(&self) -> Option<(Arc<View>, bool)> {
         let state = self
             .replicated
@@ -125,7 +125,7 @@ impl Cluster {
                     || state.store.is_loaded(id)
                     || state.store.has_listed_filters(id)
             })
-            && map.partitions().all(|(_, it)| it.leader.is_some());
+            && map.can_be_adopted();
         if !is_loaded && !state.readiness.has_waiters() {
             return None;
         }
@@ -174,10 +174,8 @@ impl InterestSync<'_> {
         if !released.is_empty() {
             self.cluster.update_fallback(self.router, own);
         }
-        for (filter, shard) in released {
-            self.router
-                .interest_mut()
-                .remove(filter.as_ref(), shard, Mark::Persistent);
+        for (kept, shard) in released {
+            kept.remove_plain(self.router.interest_mut(), shard, Mark::Persistent);
         }
     }
 
@@ -284,6 +282,7 @@ mod tests {
         let interested = Interested {
             filter: FilterRef::new("t").unwrap().to_owned(),
             options: InterestOptions::Plain(Mark::Persistent),
+            partition: Some(0),
         };
         withdrawals.push(PartitionId(0), interested.clone());
         let session = Number(1).in_partition(0);

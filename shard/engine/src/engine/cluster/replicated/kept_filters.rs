@@ -3,7 +3,7 @@
 use cluster_link::FeatureLevel;
 use shard_replication::Stamp;
 use shard_topics::Mark;
-use wire_message::{Instant, ShardId, TopicFilter};
+use wire_message::{Instant, ShardId};
 
 use super::limits::{FILTER_RELEASES_PER_TICK_MAX, FILTERS_KEPT_FOR};
 use crate::interface::{InterestOptions, Interested};
@@ -15,8 +15,8 @@ use crate::interface::{InterestOptions, Interested};
 pub(super) struct KeptFilters {
     /// No stored filter has been removed under a later token. `None` while none can be kept.
     since: Option<Stamp>,
-    /// Each counts as a stored subscription of that shard.
-    filters: Vec<(TopicFilter, ShardId)>,
+    /// Each counts as a stored, non-shared subscription of that shard.
+    filters: Vec<(Interested, ShardId)>,
     deadline: Option<Instant>,
 }
 
@@ -52,7 +52,7 @@ impl KeptFilters {
         };
         let is_kept = can_keep && self.is_keeping(stamp, settled);
         if is_kept {
-            self.filters.push((ended.filter.clone(), shard));
+            self.filters.push((ended.clone(), shard));
         } else {
             self.since = self.since.and(Some(stamp));
         }
@@ -65,7 +65,7 @@ impl KeptFilters {
         stamp: Stamp,
         settled: Option<Stamp>,
         now: Instant,
-    ) -> Vec<(TopicFilter, ShardId)> {
+    ) -> Vec<(Interested, ShardId)> {
         if self.filters.is_empty()
             || self.is_keeping(stamp, settled)
                 && now < *self.deadline.get_or_insert(now + FILTERS_KEPT_FOR)
@@ -102,6 +102,7 @@ mod tests {
         let ended = Interested {
             filter: FilterRef::new("t").unwrap().to_owned(),
             options: InterestOptions::Plain(Mark::Persistent),
+            partition: Some(0),
         };
         kept.handle_map(level, LEADING);
         assert!(!kept.keep(&ended, ShardId(0), LEADING, Some(LEADING)));

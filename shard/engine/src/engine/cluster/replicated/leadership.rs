@@ -13,7 +13,6 @@ use super::Replicated;
 use super::disks::leader_share;
 use super::limits::ISOLATED_SESSIONS_PER_TICK_MAX;
 use super::readiness::Stage;
-use super::view::View;
 use crate::engine::Engine;
 use crate::interface::{Cause, Interested, Output, Outputs, RequestId, RingMessage};
 use crate::key::SessionKey;
@@ -69,6 +68,9 @@ impl Engine {
         let view = state.producer.view();
         let (deposed, is_live) = (view.deposed(&map), view.stays_live_in(&map, own));
         state.producer.set_deposed(deposed, is_live);
+        let is_lenient = self.clients.settings.emqx_compatibility
+            && map.level() >= cluster_link::FeatureLevel::LENIENT_PACKETS;
+        self.clients.rules.state.runner.set_lenient(is_lenient);
         let share = leader_share(&map, own.node);
         self.clients.store.quota_mut().set_leader_share(share);
         self.clients.cluster.filter_mut().set_leader_epochs(&map);
@@ -365,7 +367,6 @@ impl Engine {
         if begins_routing {
             // Invalidates the routes of parked messages.
             self.cluster.barriers.count_answered();
-            let leaders = self.cluster.leader_shards();
             let state = self.cluster.replication();
             if !state.producer.view().suspended.is_subset(&view.suspended) {
                 state.will_scan.request();
@@ -374,10 +375,7 @@ impl Engine {
             if has_routed && !state.producer.is_live(state.settings.generation.stamp()) {
                 state.note_absence(now);
             }
-            state.producer.set_view(View {
-                leaders,
-                ..Arc::unwrap_or_clone(view)
-            });
+            state.producer.set_view(Arc::unwrap_or_clone(view));
             state.claimant.restart_report();
             state.will_copies.await_claims(now);
             self.reconcile_streams(out);

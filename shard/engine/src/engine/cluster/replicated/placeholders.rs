@@ -1,19 +1,19 @@
 //! Placeholders stand in for the subscriptions of suspended partitions, and tell publishers which messages must wait.
 //!
-//! Each is announced as a member of a reserved group, so the route of a matching topic lists it on every node.
+//! Each is announced as a member of a reserved group, so the route of a matching topic lists it on every node. For a partition
+//! without a leader, each filter's owner adds them to routes itself, without members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use shard_replication::PartitionId;
-use shard_topics::{GroupRoute, Mark, Presence, Route};
+use shard_topics::{
+    GroupRoute, LEADERLESS_GROUP, Mark, PLACEHOLDER_PREFIX as PREFIX, Presence, Route,
+};
 use wire_message::FilterTarget;
 
 use super::view::View;
 use crate::engine::publish::Scope;
 use crate::interface::{InterestOptions, Interested};
-
-/// Begins the name of a reserved group. The group of a shared subscription follows.
-const PREFIX: &str = "$skein:suspended:";
 
 /// Whether a group is reserved for placeholders. No client joins it, and no message is sent to it.
 #[inline]
@@ -34,7 +34,7 @@ impl Placeholders {
         partition: PartitionId,
         filter: Box<str>,
     ) -> Option<Interested> {
-        let interested = interest_of(&filter)?;
+        let interested = interest_of(partition, &filter)?;
         self.by_partition
             .entry(partition)
             .or_default()
@@ -52,11 +52,11 @@ impl Placeholders {
         if filters.is_empty() {
             self.by_partition.remove(&id);
         }
-        interest_of(&filter)
+        interest_of(id, &filter)
     }
 }
 
-fn interest_of(subscription: &str) -> Option<Interested> {
+fn interest_of(partition: PartitionId, subscription: &str) -> Option<Interested> {
     let target = FilterTarget::parse(subscription).ok()?;
     let group = match target {
         FilterTarget::Shared(group, _) => group.as_str(),
@@ -69,6 +69,7 @@ fn interest_of(subscription: &str) -> Option<Interested> {
             Presence::Online,
             Mark::Persistent,
         ),
+        partition: Some(partition.0),
     })
 }
 
@@ -77,15 +78,19 @@ fn interest_of(subscription: &str) -> Option<Interested> {
 pub(super) fn needs_suspended(view: &View, route: &Route, scope: Scope) -> bool {
     // A failed node's filters remain in routes.
     let is_live = |group: &&GroupRoute| {
-        group
-            .shards
-            .iter()
-            .any(|it| view.destination(it.shard).is_some())
+        group.shards.is_empty()
+            || group
+                .shards
+                .iter()
+                .any(|it| view.destination(it.shard).is_some())
     };
     let groups = || route.groups.iter().filter(is_live);
     !view.suspended.is_empty()
         && groups().any(|one| match one.group.strip_prefix(PREFIX) {
             None => false,
+            Some(_) if &*one.group == LEADERLESS_GROUP => {
+                !groups().any(|it| scope == Scope::Group(it.hash))
+            }
             Some("") => scope == Scope::All,
             Some(name) => !groups().any(|it| *it.group == *name && it.filter == one.filter),
         })

@@ -18,8 +18,9 @@ use super::limits::CLAIM_REPORTS_PER_TICK_MAX;
 use super::readiness::Stage;
 use crate::clients::Wait;
 use crate::engine::Engine;
+use crate::engine::cluster::Cluster;
 use crate::engine::receive::Step;
-use crate::interface::Outputs;
+use crate::interface::{CopyOutcome, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 
 impl Replicated {
@@ -52,6 +53,27 @@ impl Replicated {
             node: self.settings.member.node,
             shard,
         }
+    }
+}
+
+impl Cluster {
+    /// The partition of a copied session, if sessions are replicated. This shard must lead it, and no clean connection may hold the ID.
+    pub(crate) fn partition_for_copy(
+        &self,
+        client: &str,
+        hash: u64,
+    ) -> Result<Option<u16>, CopyOutcome> {
+        let Some(state) = &self.replicated else {
+            return Ok(None);
+        };
+        let partition = state.partition_of(client);
+        if !state.serves(partition) {
+            return Err(CopyOutcome::Elsewhere);
+        }
+        if state.claims.number_of(hash).is_some() {
+            return Err(CopyOutcome::Kept);
+        }
+        Ok(Some(partition.0))
     }
 }
 

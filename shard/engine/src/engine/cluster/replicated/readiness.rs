@@ -9,8 +9,10 @@ use std::sync::Arc;
 use cluster_link::Peer;
 use cluster_link::link::{Epoch, Status};
 use shard_replication::{Member, PartitionMap, Stamp};
+use shard_topics::Leaderless;
 use wire_message::{ShardId, ShardSet};
 
+use super::last_leaders::LastLeaders;
 use super::view::{LiveShard, View};
 use crate::interface::{Address, RequestId};
 
@@ -62,6 +64,7 @@ pub(super) struct Readiness {
     complete: Arc<View>,
     /// Leaders that get all messages, because they may have withdrawn the filters of sessions that still exist.
     fallback: ShardSet,
+    last_leaders: LastLeaders,
     peers: BTreeMap<Address, Report>,
     /// The number of the last barrier that has begun.
     barrier: BarrierNumber,
@@ -113,6 +116,11 @@ impl Readiness {
 
     pub(super) const fn fallback(&self) -> ShardSet {
         self.fallback
+    }
+
+    /// The partitions that had no leader in the last epoch in which this shard was complete.
+    pub(super) fn leaderless(&self) -> impl Iterator<Item = Leaderless> + Clone {
+        self.last_leaders.iter()
     }
 
     pub(super) fn is_busy(&self) -> bool {
@@ -168,6 +176,7 @@ impl Readiness {
     }
 
     fn check_leader(&mut self, node: ShardId, stamp: Stamp) {
+        self.last_leaders.check(node, stamp);
         let expected = self.complete.destination(node);
         if expected.is_some_and(|it| it.last_leader_epoch.is_some() && !stamp.covers(it.stamp)) {
             self.fallback.insert(node);
@@ -243,6 +252,8 @@ impl Readiness {
     }
 
     fn complete(&mut self, view: &Arc<View>) {
+        self.last_leaders
+            .advance(&self.complete, view, |node| !self.fallback.contains(node));
         (self.complete, self.fallback) = (Arc::clone(view), ShardSet::EMPTY);
         // A leader may have withdrawn filters while this shard was paused.
         for shard in view.shards.iter().filter(|it| it.address.node.is_some()) {

@@ -23,6 +23,14 @@ impl Cluster {
         })
     }
 
+    /// Whether all nodes can read the names in a packet that was decoded leniently.
+    pub(crate) fn has_lenient_packets(&self) -> bool {
+        self.replicated.as_ref().is_none_or(|state| {
+            let map = state.store.map();
+            map.is_some_and(|it| it.level() >= FeatureLevel::LENIENT_PACKETS)
+        })
+    }
+
     /// Whether streams may use the frames and records of [`FeatureLevel::STREAM_METADATA`].
     pub(crate) fn has_stream_metadata(&self) -> bool {
         self.replicated.as_ref().is_none_or(|state| {

@@ -18,9 +18,9 @@ pub(super) struct View {
     pub(super) destinations: Vec<Destination>,
     /// Every other shard of the live nodes.
     pub(super) shards: Vec<LiveShard>,
-    /// The destination of each partition. Only the producer's view has them.
+    /// The destination of each partition that has a leader.
     pub(super) leaders: Vec<Option<ShardId>>,
-    /// The partitions whose messages wait for a later epoch.
+    /// The partitions whose messages wait for a later epoch, including those without a leader.
     pub(super) suspended: BTreeSet<PartitionId>,
 }
 
@@ -93,6 +93,17 @@ impl View {
         }
         view.shards.retain(|it| it.address != members.own_address());
         view.destinations.sort_unstable_by_key(|it| it.id);
+        for (id, partition) in map.partitions() {
+            view.leaders
+                .push(match partition.leader.map(|it| it.member.node) {
+                    Some(node) if node == own.node => Some(id.shard(members.own_shards())),
+                    Some(node) => Some(members.node_shard(members.peer(node)?)),
+                    None => {
+                        view.suspended.insert(id);
+                        None
+                    }
+                });
+        }
         Some(view)
     }
 

@@ -10,7 +10,7 @@ use wire_mqtt::{RawPublish, Version};
 pub(super) fn messages(entry: &Message) -> Vec<(Arc<Message>, Option<u64>)> {
     let mut all = Vec::new();
     let mut add = |publish: RawPublish<'_>, publisher: u64, group: Option<u64>| {
-        if let Ok(topic) = TopicRef::from_bytes(publish.topic)
+        if let Ok(topic) = TopicRef::from_bytes_lenient(publish.topic)
             && publish.qos != Qos::AtMostOnce
         {
             let message = MessageRef {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cluster_link::FeatureLevel;
 use shard_replication::{Endpoint, MalformedFrame, PartitionId};
 use wire_message::{ClientId, Instant};
-use wire_mqtt::{Frame, PacketType, ReasonCode, frame};
+use wire_mqtt::{Frame, PacketType, ReasonCode};
 
 use super::codec::{Open, Request, Response, Stream};
 use super::listener_identity;
@@ -91,8 +91,9 @@ impl Engine {
             connection.pending = None;
         }
         let limit = self.clients.mqtt_at(key).connect.packet_bytes_max;
+        let found = self.frame(bytes, limit);
         let (proxied, channels) = self.cluster.proxied_mut(key).ok_or(Next::Gone)?;
-        let packets = match frame(bytes, limit) {
+        let packets = match found {
             Ok(Frame::Whole { size }) if proxied.stage == Stage::Accepted => {
                 proxied.stage = Stage::Established;
                 return Ok(size as usize);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use shard_replication::{Endpoint, MalformedFrame, PartitionId};
-use wire_mqtt::{Frame, Packet, PacketId, PacketType, ReasonCode, Side, Version, frame};
+use wire_mqtt::{Frame, Packet, PacketId, PacketType, ReasonCode, Side, Version, frame_lenient};
 
 use super::codec::Stream;
 use crate::engine::StreamInfo;
@@ -143,7 +143,7 @@ pub(super) fn has_normal_disconnect(mut packets: &[u8]) -> bool {
 }
 
 pub(super) fn take_packet<'a>(bytes: &mut &'a [u8], packet_bytes_max: u32) -> Option<&'a [u8]> {
-    let Ok(Frame::Whole { size }) = frame(bytes, packet_bytes_max) else {
+    let Ok(Frame::Whole { size }) = frame_lenient(bytes, packet_bytes_max) else {
         return None;
     };
     bytes.split_off(..size as usize)
