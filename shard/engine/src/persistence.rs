@@ -14,6 +14,7 @@ mod journal;
 mod loading;
 mod message_range;
 mod pacer;
+mod promises;
 mod quota;
 mod reads;
 mod session_state;
@@ -40,6 +41,7 @@ pub(crate) use self::journal::Journal;
 pub(crate) use self::loading::{Inflight, InflightKind, Loading, split};
 pub(crate) use self::message_range::{CONFIRMED, CONFIRMED_RANGE, MessageRange};
 pub(crate) use self::pacer::Pacer;
+pub(crate) use self::promises::PromiseId;
 pub(crate) use self::quota::{ENTRY_BYTES, Quota, part_bytes};
 pub(crate) use self::reads::{ReadKind, Reader};
 pub(crate) use self::session_state::{InboundQos2, Qos0, StoredState};
@@ -225,15 +227,16 @@ impl Persistence {
         }
     }
 
-    /// The store has made all batches up to `through` durable.
-    pub(crate) fn durable(&mut self, through: Sequence) {
-        self.journal.durable(through);
+    /// The store has made all batches up to `through` durable. Returns the last watermark that is reached.
+    pub(crate) fn durable(&mut self, through: Sequence) -> Sequence {
+        let reached = self.journal.durable(through);
         if !self.endings.is_empty() {
             self.endings.retain(|_, batch| *batch > through.0);
         }
         for ring in &mut self.rings {
-            ring.watermark_map.durable(through);
+            ring.watermark_map.durable(reached);
         }
+        reached
     }
 
     /// The number of batches that are not durable, and of continuations that wait.

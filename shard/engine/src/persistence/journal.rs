@@ -17,6 +17,7 @@ use wire_message::{Instant, ShardId};
 
 use super::coalesce::drop_removed_entries;
 use super::pacer::Pacer;
+use super::promises::{PromiseId, Promises};
 use crate::interface::{Output, Outputs};
 use crate::limits::{JOURNAL_BYTES_MAX, OPEN_BATCH_BYTES_MAX, TRANSACTION_OPERATIONS_MAX};
 
@@ -58,6 +59,7 @@ pub(crate) struct Journal {
     /// The size in bytes of each batch that is not yet durable.
     batch_sizes: VecDeque<u64>,
     size: u64,
+    promises: Promises,
     operations: u64,
     /// The length of the last submitted batch, as a capacity hint.
     capacity_hint: usize,
@@ -91,6 +93,7 @@ impl Journal {
             durable: 0,
             batch_sizes: VecDeque::new(),
             size: 0,
+            promises: Promises::default(),
             operations: 0,
             capacity_hint: 0,
         }
@@ -133,7 +136,7 @@ impl Journal {
 
     /// Whether the journal is full, so that other shards must not add to it.
     pub(crate) fn is_full(&self) -> bool {
-        self.size >= JOURNAL_BYTES_MAX && !self.has_failed()
+        self.size + self.promises.bytes() >= JOURNAL_BYTES_MAX && !self.has_failed()
     }
 
     /// Whether the journal is at twice its limit, so that stored sessions must not add to it.
@@ -265,7 +268,7 @@ impl Journal {
 
     /// Whether a message that must be stored has to wait. One that the broker has accepted before may exceed the disk budget.
     pub(crate) fn holds(&self, is_new: bool) -> bool {
-        self.is_congested() || self.is_exhausted() && is_new
+        self.is_congested() || self.is_full() || self.is_exhausted() && is_new
     }
 
     /// Whether the disk budget is used up.
@@ -379,13 +382,42 @@ impl Journal {
         self.operations
     }
 
-    /// Batches up to `through` are durable.
-    pub(crate) fn durable(&mut self, through: Sequence) {
+    /// Batches up to `through` are durable. Returns the last watermark that is reached, which a promise can hold back.
+    pub(crate) fn durable(&mut self, through: Sequence) -> Sequence {
         while self.durable < through.0 {
             self.durable += 1;
             let size = self.batch_sizes.pop_front();
             self.size -= size.expect("every pending batch has a size");
         }
+        if self.has_promises() {
+            return Sequence(self.promises.reached(through.0));
+        }
+        through
+    }
+
+    /// Announces queue entries that follow in later turns. [`Self::written`] is reached only when they are durable too.
+    pub(crate) fn promise(&mut self, entries: usize) -> PromiseId {
+        self.operations += 1;
+        self.request_sync_next();
+        self.promises
+            .insert(self.last, OPERATION_BYTES * (1 + entries as u64))
+    }
+
+    /// The promised entries have been appended.
+    pub(crate) fn fulfil(&mut self, id: PromiseId) {
+        self.request_sync_next();
+        self.promises.fulfil(id, self.last);
+    }
+
+    /// Whether an operation that is appended now can reach the disk before earlier, promised ones.
+    pub(crate) const fn has_promises(&self) -> bool {
+        self.promises.bytes() > 0
+    }
+
+    /// Whether so little is pending that work which can wait may add to it.
+    pub(crate) fn has_spare_room(&self) -> bool {
+        self.size < JOURNAL_BYTES_MAX / 32 && self.last - self.durable < SUBMITTED_MAX / 2
+            || self.has_failed()
     }
 
     /// Asserts what holds between turns.

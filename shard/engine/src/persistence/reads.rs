@@ -79,11 +79,12 @@ impl PendingReads {
 
     /// Queues a read. It is issued at the end of a turn.
     pub(crate) fn push(&mut self, reader: Reader, read: Read) {
-        let (priority, queue) = if matches!(read, Read::Measure { .. }) {
-            (Priority::Background, &mut self.background)
-        } else {
-            (Priority::Foreground, &mut self.waiting)
-        };
+        let (priority, queue) =
+            if matches!(read, Read::Measure { .. }) && !matches!(reader, Reader::Admin(_)) {
+                (Priority::Background, &mut self.background)
+            } else {
+                (Priority::Foreground, &mut self.waiting)
+            };
         let id = RequestId(self.pending.insert((reader, priority)).index());
         queue.push_back((id, read));
     }
@@ -123,6 +124,11 @@ impl PendingReads {
     pub(crate) fn has_next(&self) -> bool {
         let has_background = !self.background.is_empty() && self.open_background < COUNTS_MAX;
         self.open < PENDING_READS_MAX && (has_background || !self.waiting.is_empty())
+    }
+
+    /// Whether a queue measurement is queued or outstanding.
+    pub(crate) fn is_measuring(&self) -> bool {
+        self.open_background + self.background.len() > 0
     }
 
     /// The number of queued and outstanding reads.

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use shard_engine::limits::{
-    BROADCAST_SESSIONS_PER_TURN_MAX, BROADCASTS_MAX, RECEIVERS_AT_ONCE_MAX,
+    BROADCAST_SESSIONS_PER_TURN_MAX, BROADCAST_STORED_PER_TURN_MAX, BROADCASTS_MAX,
+    RECEIVERS_AT_ONCE_MAX,
 };
 use shard_engine::{Engine, Input, Settings};
 use store_memory::Disk;
@@ -110,4 +111,97 @@ fn one_broadcast_too_many_finishes_the_oldest() {
     assert_eq!(sent(&broker), clients.len());
     broker.call(0, Engine::handle_timeout);
     assert_eq!(broker.payloads(clients[0]), payloads);
+}
+
+/// Enough offline sessions that subscribe to `all` on shard 0 for a broadcast. The last has `one` too.
+fn stored_fleet(shards: usize) -> (Broker, Vec<String>, Client) {
+    let mut broker = Broker::stored(Settings::default(), shards, Disk::new());
+    let names = (0..usize::MAX).map(|it| format!("s{it}"));
+    let names = names.filter(|it| broker.home(it) == 0);
+    let names: Vec<_> = names.take(RECEIVERS_AT_ONCE_MAX + 2).collect();
+    for name in &names {
+        let (client, _) = broker.resume(&persistent(Version::V5, name));
+        broker.subscribe(client, "all", Qos::ExactlyOnce);
+        if names.last() == Some(name) {
+            broker.subscribe(client, "one", Qos::AtLeastOnce);
+        }
+        broker.drop_connection(client);
+    }
+    let publisher = broker.client(Version::V5, &broker.id_on(shards - 1, "publisher"));
+    (broker, names, publisher)
+}
+
+fn queued(broker: &Broker) -> usize {
+    usize::try_from(broker.gauge(|it| it.queued_messages)).expect("few")
+}
+
+fn after_crash(mut broker: Broker) -> Broker {
+    let disk = broker.store.take().expect("it has a store").crash();
+    let mut broker = Broker::stored(Settings::default(), 1, disk);
+    broker.advance(Duration::from_secs(2));
+    broker
+}
+
+#[test]
+fn a_stored_broadcast_takes_several_turns_and_is_acknowledged_after_the_last() {
+    for shards in [1, 2] {
+        let (mut broker, names, publisher) = stored_fleet(shards);
+        broker.publish(publisher, "all", "1", Qos::AtLeastOnce);
+        broker.publish(publisher, "one", "2", Qos::AtLeastOnce);
+        for turn in 0..3 {
+            assert_eq!(queued(&broker), 2 + turn * BROADCAST_STORED_PER_TURN_MAX);
+            assert!(broker.take(publisher).is_empty());
+            broker.call(0, Engine::handle_timeout);
+            broker.settle();
+        }
+        assert_eq!(broker.take(publisher).len(), 2);
+        let mut broker = after_crash(broker);
+        assert_eq!(queued(&broker), names.len() + 1);
+        let (last, _) = broker.resume(&persistent(Version::V5, &names[names.len() - 1]));
+        assert_eq!(broker.payloads(last), ["1", "2"]);
+    }
+}
+
+#[test]
+fn a_delayed_broadcast_is_complete_after_a_crash_between_its_turns() {
+    let (mut broker, names, publisher) = stored_fleet(1);
+    broker.publish(publisher, "$delayed/1/all", "1", Qos::AtLeastOnce);
+    broker.now = broker.now + Duration::from_secs(2);
+    for _ in 0..2 {
+        broker.call(0, Engine::handle_timeout);
+        broker.settle();
+    }
+    assert_eq!(queued(&broker), BROADCAST_STORED_PER_TURN_MAX);
+    let mut broker = after_crash(broker);
+    let (last, _) = broker.resume(&persistent(Version::V5, &names[names.len() - 1]));
+    assert_eq!(broker.payloads(last), ["1"]);
+}
+
+#[test]
+fn a_stored_broadcast_waits_for_the_disk_and_delays_no_clean_session() {
+    let (mut broker, names, publisher) = stored_fleet(1);
+    let clean = broker.subscriber("clean", "all", Qos::AtMostOnce);
+    broker.is_store_stalled = true;
+    for _ in 0..20 {
+        broker.publish(publisher, "all", "x", Qos::AtLeastOnce);
+        broker.advance(Duration::ZERO);
+    }
+    assert_eq!(broker.payloads(clean).len(), 20);
+    assert!(queued(&broker) < 10 * names.len());
+    broker.resume_store();
+    broker.advance(Duration::ZERO);
+    assert_eq!(
+        (queued(&broker), broker.take(publisher).len()),
+        (20 * names.len(), 20)
+    );
+}
+
+#[test]
+fn a_stored_broadcast_with_qos_2_is_written_at_once() {
+    let (mut broker, names, publisher) = stored_fleet(1);
+    broker.publish(publisher, "all", "x", Qos::ExactlyOnce);
+    assert_eq!(
+        (queued(&broker), broker.count(|it| it.messages_persisted)),
+        (names.len(), 1)
+    );
 }

@@ -1,53 +1,49 @@
 //! Broadcasts: messages with so many receivers on this shard that their delivery takes several turns.
 //!
-//! The receivers are chosen when the message is routed. Only connected sessions that are not stored wait for their copies, so no
-//! acknowledgement depends on one. Before anything else is delivered to such a session, it catches up, which keeps the order.
+//! The receivers are chosen when the message is routed. Before anything else is delivered to one of them, it catches up, which keeps
+//! the order. Stored copies follow at the pace of the store, and are promised to the journal, so acknowledgements wait for the last.
 
-use core::num::NonZeroU32;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use shard_session::DropReason;
 use shard_topics::{FilterId, Index};
+use store_model::Sequence;
 use wire_message::{Message, Qos};
 
 use super::fan_out::Copy;
-use crate::clients::{Clients, Delivered};
+use crate::clients::Clients;
 use crate::interface::Outputs;
 use crate::key::SessionKey;
 use crate::limits::{
-    BROADCAST_BYTES_MAX, BROADCAST_SESSIONS_PER_TURN_MAX, BROADCASTS_MAX, RECEIVERS_AT_ONCE_MAX,
+    BROADCAST_BYTES_MAX, BROADCAST_SESSIONS_PER_TURN_MAX, BROADCAST_STORED_PER_TURN_MAX,
+    BROADCASTS_MAX, RECEIVERS_AT_ONCE_MAX, STORED_BROADCAST_BYTES_MAX,
 };
-use crate::routing::{DeliveryOptions, Envelope};
+use crate::persistence::PromiseId;
+use crate::routing::Envelope;
 
 /// The unfinished broadcasts of a shard.
 #[derive(Debug, Default)]
 pub(crate) struct Broadcasts {
     /// Oldest first.
     queue: VecDeque<Broadcast>,
-    /// Whether the shard has ever had enough connections for one. Until then, subscribers are not counted.
+    /// Whether the shard has ever had enough sessions for one. Until then, subscribers are not counted.
     are_possible: bool,
+    /// The batch of the last stored copies.
+    last_batch: Option<Sequence>,
 }
 
 #[derive(Debug)]
 struct Broadcast {
     message: Arc<Message>,
-    /// Sorted by session, with one copy for each.
-    copies: VecDeque<PendingCopy>,
-}
-
-#[derive(Debug)]
-struct PendingCopy {
-    session: SessionKey,
-    subscription_id: Option<NonZeroU32>,
-    qos: Qos,
-    retain: bool,
-    is_delivered: bool,
+    /// Sorted by session. All are written or none, so that a slow disk delays no other receiver.
+    copies: VecDeque<Copy>,
+    promise: Option<PromiseId>,
 }
 
 impl Broadcasts {
-    pub(crate) const fn note_connections(&mut self, connections: usize) {
-        self.are_possible |= connections > RECEIVERS_AT_ONCE_MAX;
+    pub(crate) const fn note_sessions(&mut self, sessions: usize) {
+        self.are_possible |= sessions > RECEIVERS_AT_ONCE_MAX;
     }
 
     /// Whether a message for these filters may be a broadcast, or could overtake one.
@@ -67,9 +63,8 @@ impl Broadcasts {
     }
 
     fn is_overfull(&self) -> bool {
-        let bytes = |it: &Broadcast| {
-            it.message.cost_bytes() + it.copies.capacity() * size_of::<PendingCopy>()
-        };
+        let bytes =
+            |it: &Broadcast| it.message.cost_bytes() + it.copies.capacity() * size_of::<Copy>();
         self.queue.len() > BROADCASTS_MAX
             || self.queue.len() > 1
                 && self.queue.iter().map(bytes).sum::<usize>() > BROADCAST_BYTES_MAX
@@ -100,109 +95,125 @@ impl BroadcastHandler<'_> {
         envelope: &mut Envelope<'_>,
         out: &mut Outputs,
     ) {
-        let is_broadcast = copies.len() > RECEIVERS_AT_ONCE_MAX;
-        let (mut pending, mut overtaking) = (VecDeque::new(), Vec::new());
-        copies.retain(|copy| {
-            let (session, options) = (self.clients.sessions.get(copy.session), copy.options());
-            if session.is_none_or(|it| it.is_stored() || it.connection.is_none()) {
-                return true;
+        if copies.len() > RECEIVERS_AT_ONCE_MAX {
+            let message = Arc::clone(envelope.owned());
+            let unwritten = copies.extract_if(.., |it| !it.is_written).collect();
+            self.push(&message, unwritten, out);
+            // A record that prevents duplicates must be atomic with all copies.
+            let is_atomic = envelope.message().qos == Qos::ExactlyOnce
+                || envelope.tag.is_some_and(|it| it.identity.is_some());
+            if copies.len() > RECEIVERS_AT_ONCE_MAX
+                && !is_atomic
+                && envelope.message().payload.len() <= STORED_BROADCAST_BYTES_MAX
+            {
+                self.push(&message, core::mem::take(copies), out);
             }
-            if !is_broadcast || options.ids.len() > 1 {
-                overtaking.push(copy.session);
-                return true;
-            }
-            pending.push_back(PendingCopy {
-                session: copy.session,
-                subscription_id: options.ids.first().copied().and_then(NonZeroU32::new),
-                qos: options.qos,
-                retain: options.retain,
-                is_delivered: false,
-            });
-            false
-        });
-        self.deliver_to(&overtaking, out);
-        if pending.is_empty() {
-            return;
         }
-        let message = Arc::clone(envelope.owned());
+        let overtaking: Vec<_> = copies.iter().map(|it| it.session).collect();
+        self.deliver_to(&overtaking, usize::MAX, out);
+    }
+
+    fn push(&mut self, message: &Arc<Message>, copies: Vec<Copy>, out: &mut Outputs) {
+        let Some(first) = copies.first() else { return };
+        let is_awaited = first.is_written && message.qos() != Qos::AtMostOnce;
+        let journal = self.clients.store.journal_mut();
         self.broadcasts.queue.push_back(Broadcast {
-            message,
-            copies: pending,
+            message: Arc::clone(message),
+            promise: is_awaited.then(|| journal.promise(copies.len())),
+            copies: copies.into(),
         });
-        while self.broadcasts.is_overfull()
-            && let Some(mut oldest) = self.broadcasts.queue.pop_front()
-        {
-            let mut envelope = Envelope::shared(&oldest.message, self.clients.now);
-            for copy in &mut oldest.copies {
-                self.refused
-                    .extend(copy.deliver(self.clients, &mut envelope, out));
-            }
+        while self.broadcasts.is_overfull() {
+            self.serve(0, 1, out);
         }
     }
 
-    /// Serves the next receivers of the oldest broadcast. They get the later ones too, which then share a send.
-    pub(crate) fn advance(&mut self, out: &mut Outputs) {
-        let Some(oldest) = self.broadcasts.queue.front() else {
-            return;
+    /// Serves the next receivers of the oldest broadcast that need not wait for the store. Returns whether to call it again.
+    pub(crate) fn advance(&mut self, out: &mut Outputs) -> bool {
+        let (journal, queue) = (self.clients.store.journal(), &self.broadcasts.queue);
+        let may_write = journal.has_spare_room()
+            || self.broadcasts.last_batch <= Some(Sequence(journal.durable_through()));
+        let Some(index) = queue
+            .iter()
+            .position(|it| may_write || !it.copies[0].is_written)
+        else {
+            return false;
         };
-        let next = oldest.copies.iter().take(BROADCAST_SESSIONS_PER_TURN_MAX);
-        let sessions: Vec<_> = next.map(|it| it.session).collect();
-        self.deliver_to(&sessions, out);
+        if queue[index].copies[0].is_written {
+            self.serve(index, index + 1, out);
+            let journal = self.clients.store.journal_mut();
+            journal.request_sync();
+            self.broadcasts.last_batch = Some(journal.written());
+        } else {
+            // They get the later broadcasts too, which then share a send.
+            self.serve(index, usize::MAX, out);
+        }
+        !self.broadcasts.is_empty()
+    }
+
+    /// Delivers the oldest `count` broadcasts to the next receivers of the one at `index`.
+    fn serve(&mut self, index: usize, count: usize, out: &mut Outputs) {
+        let copies = &self.broadcasts.queue[index].copies;
+        let limit = if copies[0].is_written {
+            BROADCAST_STORED_PER_TURN_MAX
+        } else {
+            BROADCAST_SESSIONS_PER_TURN_MAX
+        };
+        let sessions: Vec<_> = copies.iter().take(limit).map(|it| it.session).collect();
+        self.deliver_to(&sessions, count, out);
     }
 
     /// Delivers all that waits for a session.
     #[inline]
     pub(crate) fn catch_up(&mut self, session: SessionKey, out: &mut Outputs) {
         if !self.broadcasts.is_empty() {
-            self.deliver_to(&[session], out);
+            self.deliver_to(&[session], usize::MAX, out);
         }
     }
 
+    /// Delivers the oldest `count` broadcasts to these sessions.
     #[cold]
-    fn deliver_to(&mut self, sessions: &[SessionKey], out: &mut Outputs) {
-        self.broadcasts
-            .queue
-            .retain_mut(|Broadcast { message, copies }| {
-                let mut envelope = Envelope::shared(message, self.clients.now);
-                for session in sessions {
-                    if let Ok(at) = copies.binary_search_by_key(session, |it| it.session) {
-                        self.refused
-                            .extend(copies[at].deliver(self.clients, &mut envelope, out));
-                    }
+    fn deliver_to(&mut self, sessions: &[SessionKey], count: usize, out: &mut Outputs) {
+        let clients = &mut *self.clients;
+        for broadcast in self.broadcasts.queue.iter_mut().take(count) {
+            let due = broadcast.take(sessions);
+            let mut envelope = Envelope::shared(&broadcast.message, clients.now);
+            if envelope.message().expiry.is_past(clients.now) {
+                for copies in due.chunk_by(|one, other| one.session == other.session) {
+                    let Copy { session, qos, .. } = copies[0];
+                    clients.count_drop(session, DropReason::Expired, qos);
+                    clients.raise_delivery_dropped(
+                        session,
+                        envelope.message(),
+                        DropReason::Expired,
+                    );
                 }
-                let delivered = copies.iter().take_while(|it| it.is_delivered).count();
-                copies.drain(..delivered);
-                !copies.is_empty()
-            });
+            } else {
+                // A single session can catch up inside another message's transaction, which a shared body would end.
+                let shares_body = sessions.len() > 1 && due.first().is_some_and(|it| it.is_written);
+                clients.deliver_copies(&due, &mut envelope, shares_body, self.refused, out);
+            }
+            if let Some(promise) = broadcast.promise.filter(|_| broadcast.copies.is_empty()) {
+                clients.store.journal_mut().fulfil(promise);
+            }
+        }
+        self.broadcasts.queue.retain(|it| !it.copies.is_empty());
     }
 }
 
-impl PendingCopy {
-    /// Delivers the copy, at most once. Returns the session if it is to be disconnected because its queue is full.
-    fn deliver(
-        &mut self,
-        clients: &mut Clients,
-        envelope: &mut Envelope<'_>,
-        out: &mut Outputs,
-    ) -> Option<SessionKey> {
-        if core::mem::replace(&mut self.is_delivered, true) {
-            return None;
+impl Broadcast {
+    /// Takes the copies of these sessions that are still pending.
+    fn take(&mut self, sessions: &[SessionKey]) -> Vec<Copy> {
+        let mut due = Vec::new();
+        for session in sessions {
+            let first = self.copies.partition_point(|it| it.session < *session);
+            let own = self.copies.range_mut(first..);
+            for copy in own.take_while(|it| it.session == *session && !it.is_delivered) {
+                copy.is_delivered = true;
+                due.push(*copy);
+            }
         }
-        let (session, now) = (self.session, clients.now);
-        if envelope.message().expiry.is_past(now) {
-            clients.count_drop(session, DropReason::Expired, self.qos);
-            clients.raise_delivery_dropped(session, envelope.message(), DropReason::Expired);
-            return None;
-        }
-        let id = self.subscription_id.map(NonZeroU32::get);
-        let options = DeliveryOptions {
-            qos: self.qos,
-            retain: self.retain,
-            ids: id.as_slice(),
-            group: None,
-            group_hash: 0,
-        };
-        (clients.deliver(session, &options, envelope, now, out) == Delivered::Refused)
-            .then_some(session)
+        let delivered = self.copies.iter().take_while(|it| it.is_delivered).count();
+        self.copies.drain(..delivered);
+        due
     }
 }

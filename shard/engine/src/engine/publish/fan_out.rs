@@ -1,5 +1,7 @@
 //! Fan-out from matching filters to sessions, for plain and shared subscriptions.
 
+use core::num::NonZeroU32;
+
 use shard_session::Overflow;
 use shard_topics::{FilterId, GroupId, Member, Subscriber, Subscription};
 use wire_message::{Instant, MessageRef, Qos};
@@ -14,25 +16,17 @@ use crate::metrics::Discard;
 use crate::routing::{DeliveryOptions, Envelope, Receivers};
 use crate::settings::Overlap;
 
-/// One copy for one session, although several of its subscriptions may match.
-#[derive(Debug)]
-pub(crate) struct Copy {
-    pub(crate) session: SessionKey,
-    qos: Qos,
+/// What one subscription gets of a message. The adjacent copies of a session are delivered as one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Copy {
+    pub(super) session: SessionKey,
+    id: Option<NonZeroU32>,
+    pub(super) qos: Qos,
     retain: bool,
-    ids: Vec<u32>,
-}
-
-impl Copy {
-    pub(crate) fn options(&self) -> DeliveryOptions<'_> {
-        DeliveryOptions {
-            qos: self.qos,
-            retain: self.retain,
-            ids: &self.ids,
-            group: None,
-            group_hash: 0,
-        }
-    }
+    /// Whether it is for a stored session's queue.
+    pub(super) is_written: bool,
+    /// Whether a broadcast has delivered it.
+    pub(super) is_delivered: bool,
 }
 
 impl Engine {
@@ -77,7 +71,7 @@ impl Engine {
             let copies;
             (any, copies) = self.copies(envelope.message(), matches);
             self.clients
-                .deliver_copies(copies, envelope, stored, &mut refused, out);
+                .deliver_copies(&copies, envelope, stored, &mut refused, out);
         } else {
             let filters = matches.iter().map(|id| index.filter(*id));
             filters.map(Receivers::Filter).for_each(deliver);
@@ -86,45 +80,34 @@ impl Engine {
         any
     }
 
-    /// Merges overlapping subscriptions into one copy per session, with the highest
-    /// granted QoS and all subscription identifiers. Also returns whether there is any subscriber.
-    ///
-    /// # Specification
-    ///
-    /// \[v5 3.3.4-2\], \[v5 3.3.4-3\], \[v5 3.3.4-4\], \[v5 3.3.4-5\], \[v311 3.3.5-1\].
-    pub(crate) fn copies(
-        &mut self,
-        message: &MessageRef<'_>,
-        matches: &[FilterId],
-    ) -> (bool, Vec<Copy>) {
+    /// Whether these filters have any subscriber, and the copies for them, sorted by session.
+    fn copies(&mut self, message: &MessageRef<'_>, matches: &[FilterId]) -> (bool, Vec<Copy>) {
         let (clients, index) = (&mut self.clients, self.router.index());
-        let mut any = false;
-        let mut copies: Vec<Copy> = Vec::new();
-        let filters = matches.iter();
-        for subscriber in filters.flat_map(|id| index.filter(*id).subscribers()) {
-            any = true;
-            if let Some((session, options)) = clients.options_for(&subscriber, message) {
-                let ids = subscriber.subscription.identifier.map(Into::into);
-                let ids = ids.into_iter().collect();
-                copies.push(Copy {
-                    session,
-                    qos: options.qos,
-                    retain: options.retain,
-                    ids,
-                });
-            }
+        let filters = || matches.iter().map(|id| index.filter(*id));
+        let count = filters().fold(0, |count, it| count + it.subscribers_count());
+        let mut copies = Vec::with_capacity(count);
+        for filter in filters() {
+            filter.subscribers().for_each(|subscriber| {
+                if let Some((session, options)) = clients.options_for(&subscriber, message) {
+                    let is_written = clients.sessions.get(session).is_some_and(|it| {
+                        it.is_stored()
+                            && (message.qos != Qos::AtMostOnce || it.connection.is_none())
+                    });
+                    copies.push(Copy {
+                        session,
+                        id: subscriber.subscription.identifier,
+                        qos: options.qos,
+                        retain: options.retain,
+                        is_written,
+                        is_delivered: false,
+                    });
+                }
+            });
         }
-        copies.sort_by_key(|copy| copy.session);
-        copies.dedup_by(|more, copy| {
-            let same = more.session == copy.session;
-            if same {
-                copy.qos = copy.qos.max(more.qos);
-                copy.retain |= more.retain;
-                copy.ids.append(&mut more.ids);
-            }
-            same
-        });
-        (any, copies)
+        if !copies.is_sorted_by_key(|it| it.session) {
+            copies.sort_by_key(|it| it.session);
+        }
+        (count > 0, copies)
     }
 
     /// Like [`Self::deliver_plain`], for a [broadcast](super::broadcast) or while one is unfinished.
@@ -144,7 +127,7 @@ impl Engine {
             self.budget.charge(copies.len());
             self.broadcast_handler().defer(&mut copies, envelope, out);
             self.clients
-                .deliver_copies(copies, envelope, stored, &mut self.refused, out);
+                .deliver_copies(&copies, envelope, stored, &mut self.refused, out);
         }
         self.has_long_work |= !self.broadcasts.is_empty();
         any
@@ -303,22 +286,40 @@ fn saturate(number: usize) -> u32 {
 }
 
 impl Clients {
-    /// Delivers copies to distinct sessions. Adds those that must be disconnected for a full queue to `refused`.
-    fn deliver_copies(
+    /// Delivers one message to each session, with the highest granted QoS and all subscription identifiers of its copies. Adds
+    /// the sessions that must be disconnected for a full queue to `refused`.
+    ///
+    /// # Specification
+    ///
+    /// \[v5 3.3.4-2\], \[v5 3.3.4-3\], \[v5 3.3.4-4\], \[v5 3.3.4-5\], \[v311 3.3.5-1\].
+    pub(super) fn deliver_copies(
         &mut self,
-        copies: Vec<Copy>,
+        copies: &[Copy],
         envelope: &mut Envelope<'_>,
         stored: bool,
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) {
+        let by_session = || copies.chunk_by(|one, other| one.session == other.session);
         if stored {
-            let stored = copies.iter().filter(|it| self.stored(it.session).is_some());
+            let stored = by_session().filter(|it| self.stored(it[0].session).is_some());
             let receivers = stored.take(2).count();
             self.begin_message(receivers);
         }
-        for copy in copies {
-            let (session, options) = (copy.session, copy.options());
+        let mut ids = Vec::new();
+        for copies in by_session() {
+            let session = copies[0].session;
+            ids.clear();
+            ids.extend(copies.iter().filter_map(|it| it.id).map(NonZeroU32::get));
+            let options = DeliveryOptions {
+                qos: copies
+                    .iter()
+                    .fold(Qos::AtMostOnce, |qos, it| qos.max(it.qos)),
+                retain: copies.iter().any(|it| it.retain),
+                ids: &ids,
+                group: None,
+                group_hash: 0,
+            };
             if self.deliver(session, &options, envelope, self.now, out) == Delivered::Refused {
                 refused.push(session);
             }
