@@ -6,6 +6,7 @@ mod builtin;
 mod cache;
 mod policy;
 mod reason;
+mod stored_rules;
 mod tls_suite;
 mod transport_info;
 
@@ -18,6 +19,8 @@ pub use self::policy::{
     Principal,
 };
 pub(crate) use self::reason::{DecisionCounts, DecisionReason};
+pub(crate) use self::stored_rules::set_stored_rules;
+pub use self::stored_rules::{LoadedRules, RuleChanges, StoredRules};
 pub use self::tls_suite::TlsSuite;
 pub(crate) use self::transport_info::PeerAddress;
 pub use self::transport_info::{Certificate, PeerProcess, TransportInfo};

@@ -10,6 +10,7 @@ mod identity;
 mod park;
 
 mod cluster_sessions;
+mod compatibility;
 mod connection;
 mod dedup;
 mod deliver;
@@ -29,6 +30,8 @@ mod retained_runs;
 mod rewrite;
 mod send_limit;
 mod session;
+mod session_ids;
+mod stored_rules;
 mod streams;
 
 mod tap;
@@ -42,7 +45,7 @@ use std::sync::Arc;
 use shard_table::{Slab, Wheel};
 use shard_topics::{SessionIndex, Subscriber};
 
-use wire_message::{Instant, Seed, ShardId, Table};
+use wire_message::{Instant, Seed, ShardId};
 use wire_mqtt::{
     AckKind, Connack, ConnackProperties, Disconnect, PLAIN_ACK_BYTES, Packet, PacketId, ReasonCode,
     Version, encode_ack,
@@ -57,6 +60,7 @@ use self::delivery_acl::FilteredSessions;
 use self::diagnostics::Diagnostics;
 use self::memory::MemoryGuard;
 use self::persistent::Writing;
+use self::session_ids::SessionIds;
 
 use self::tap::Tap;
 use self::tenants::TenantSessions;
@@ -83,8 +87,9 @@ pub(crate) use self::retained_replay::{
     BACKOFF_MAX, BACKOFF_MIN, RetainedReplay, is_session_state,
 };
 pub(crate) use self::retained_runs::{RetainOutcome, Run};
+pub use self::rewrite::Placeholders;
 pub(crate) use self::rewrite::{
-    EffectiveTopic, Placeholders, is_within_limits, rewrite_and_mount, rewritten, split_prefix,
+    EffectiveTopic, is_within_limits, rewrite_and_mount, rewritten, split_prefix,
 };
 pub(crate) use self::session::{Identity, Session};
 pub(crate) use self::tap::{Dropped, EventClient, Hooked, describe};
@@ -131,16 +136,15 @@ pub(crate) struct Clients {
     live: u64,
     /// Messages in all queues.
     pub(crate) queued: u64,
-    /// Session indices by client ID. An index is half the size of a key, and listed sessions always
-    /// exist.
-    by_id: Table<u32>,
+    by_id: SessionIds,
     of_tenants: TenantSessions,
 }
 
 impl Clients {
     pub(crate) fn new(settings: Arc<Settings>, info: &ShardInfo, now: Instant) -> Self {
         let seed = info.seed;
-        let rules = Tap::new(&settings.rules, settings.retained.is_sparkplug_aware, info);
+        let mut rules = Tap::new(&settings.rules, settings.retained.is_sparkplug_aware, info);
+        rules.state.runner.set_lenient(settings.emqx_compatibility);
         Self {
             admission: Admission::new(settings.overload, seed),
             authorizer: Authorizer::new(Arc::clone(&settings.access), seed),
@@ -170,7 +174,7 @@ impl Clients {
             writing: Writing::default(),
             live: 0,
             queued: 0,
-            by_id: Table::new(),
+            by_id: SessionIds::new(),
             of_tenants: TenantSessions::default(),
         }
     }
@@ -182,7 +186,7 @@ impl Clients {
             listed.is_some_and(|(_, session)| session.client.as_str() == client)
         };
         let index = self.by_id.find(self.hash_of(client), same)?;
-        self.sessions.at(*index).map(|(key, _)| key)
+        self.sessions.at(index).map(|(key, _)| key)
     }
 
     /// The session of the client whose id has this hash.
@@ -192,7 +196,7 @@ impl Clients {
             listed.is_some_and(|(_, session)| self.hash_of(session.client.as_str()) == hash)
         };
         let index = self.by_id.find(hash, same)?;
-        self.sessions.at(*index).map(|(key, _)| key)
+        self.sessions.at(index).map(|(key, _)| key)
     }
 
     /// The hash that identifies a client across nodes and in the session table.
@@ -213,7 +217,7 @@ impl Clients {
             let (_, session) = sessions.at(*index).expect("a listed session exists");
             placement.hash(session.client.as_str(), seed)
         };
-        self.by_id.insert_unique(hash, key.index(), rehash);
+        self.by_id.insert(hash, key.index(), rehash);
         key
     }
 
@@ -225,11 +229,7 @@ impl Clients {
         self.store.quota_mut().count_session(&session.client, -1);
         self.of_tenants.remove(&session.client, key, self.seed);
         let hash = self.hash_of(session.client.as_str());
-        let entry = self.by_id.find_entry(hash, |index| *index == key.index());
-        entry.expect("every session is listed").remove();
-        if self.sessions.is_empty() {
-            self.by_id = Table::new();
-        }
+        self.by_id.remove(hash, key.index());
         Some(session)
     }
 
@@ -285,6 +285,7 @@ impl Clients {
         };
         let start = out.bytes.len();
         encode_ack(kind, id, reason, connection.version, &mut out.bytes);
+        self.restore_ack_id(key, (kind, id), (&mut out.bytes, start));
         self.counters.count_ack(kind);
         let waiting = match kind {
             AckKind::Puback => QueuedPacket::Puback,
@@ -337,7 +338,7 @@ impl Clients {
 
     /// Sends the bytes encoded from `start`, or appends them to an existing ack queue as the entry
     /// that `waiting` builds.
-    fn sent(
+    pub(crate) fn sent(
         &mut self,
         key: ConnectionKey,
         waiting: fn(u32) -> QueuedPacket,

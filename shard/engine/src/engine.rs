@@ -218,7 +218,7 @@ impl Engine {
         let due = connection.accepted_at + mqtt.connect_timeout;
         let key = self.clients.connections.insert(connection);
         self.broadcasts
-            .note_connections(self.clients.connections.len());
+            .note_sessions(self.clients.connections.len() + self.clients.sessions.len());
         self.clients.arm_connection(key, due.max(now));
         key
     }

@@ -18,9 +18,9 @@ mod trace;
 pub use self::activity::{Activity, ActivityPage, ActivityQuery};
 pub use self::admin::{
     AccessView, AdminQuery, AdminReply, AdminSubscription, ClientFilter, ClientView,
-    ConnectionView, DelayedId, DelayedView, ListCursor, ListPage, MessageView, MessagesOf,
-    MessagesPage, PageRequest, PublishRequest, RetainedPage, RetainedView, SlowState, SlowView,
-    SubscriptionFilter, SubscriptionView,
+    ConnectionView, CopyOutcome, DelayedId, DelayedView, ListCursor, ListPage, MessageView,
+    MessagesOf, MessagesPage, PageRequest, PublishRequest, RetainedCopy, RetainedPage,
+    RetainedView, SessionCopy, SlowState, SlowView, SubscriptionFilter, SubscriptionView,
 };
 pub use self::batch::PublishBatch;
 pub(crate) use self::batch::{

@@ -27,13 +27,14 @@ mod streams;
 
 pub use access::{
     Access, AclAction, AclRequest, AclRules, AuthDecision, Certificate, ClientAttributes, Closed,
-    CredentialKind, ExternalAccess, Grant, Open, PeerProcess, Permission, Principal, TlsSuite,
-    TransportInfo,
+    CredentialKind, ExternalAccess, Grant, LoadedRules, Open, PeerProcess, Permission, Principal,
+    RuleChanges, StoredRules, TlsSuite, TransportInfo,
 };
 pub use admission::{
     ConnectionLimiter, DeliveryRates, FlappingSettings, OverloadSettings, Refused, Tenant,
     TenantPermit, TenantQuota, TenantSettings,
 };
+pub use clients::Placeholders;
 #[cfg(any(test, feature = "fuzzing"))]
 pub use engine::fuzz;
 pub use engine::{
@@ -42,16 +43,17 @@ pub use engine::{
 pub use interface::{
     AccessView, AclTrace, AclTrigger, Activity, ActivityPage, ActivityQuery, Address, AdminQuery,
     AdminReply, AdminSubscription, AuthState, AuthenticationStep, BlockNotice, Cause, ClientFilter,
-    ClientView, ConnectionView, ControlInput, ControlOutput, ControlRequestId, Credentials,
-    DedupTag, DelayedId, DelayedView, Denial, DeniedAction, DenyReason, Diagnostic, DropSample,
-    Evacuation, GapReport, GroupPick, Handover, Input, InterestOptions, InterestUpdate, Interested,
-    KnownGroups, LinkProgress, ListCursor, ListPage, MemoryPressure, MessageView, MessagesOf,
-    MessagesPage, Next, NotRetained, Output, Outputs, OwnedPrincipal, PageRequest, PeerIncarnation,
-    Picks, Publish, PublishBatch, PublishRequest, Received, RefusalView, RequestId, RetainedChunk,
-    RetainedPage, RetainedQuery, RetainedView, Retaining, RingMessage, RingReply, RpcEnvelope,
-    STREAM_GRACE_PERIOD, SampledDrop, SharedSubscription, SlowState, SlowView, StoredStream,
-    StreamCommand, StreamMismatch, StreamPage, StreamQuery, StreamReply, StreamRpc, StreamStats,
-    SubscriptionFilter, SubscriptionView, TopicCounts, TraceEvent, TraceTarget, TracedPublish,
+    ClientView, ConnectionView, ControlInput, ControlOutput, ControlRequestId, CopyOutcome,
+    Credentials, DedupTag, DelayedId, DelayedView, Denial, DeniedAction, DenyReason, Diagnostic,
+    DropSample, Evacuation, GapReport, GroupPick, Handover, Input, InterestOptions, InterestUpdate,
+    Interested, KnownGroups, LinkProgress, ListCursor, ListPage, MemoryPressure, MessageView,
+    MessagesOf, MessagesPage, Next, NotRetained, Output, Outputs, OwnedPrincipal, PageRequest,
+    PeerIncarnation, Picks, Publish, PublishBatch, PublishRequest, Received, RefusalView,
+    RequestId, RetainedChunk, RetainedCopy, RetainedPage, RetainedQuery, RetainedView, Retaining,
+    RingMessage, RingReply, RpcEnvelope, STREAM_GRACE_PERIOD, SampledDrop, SessionCopy,
+    SharedSubscription, SlowState, SlowView, StoredStream, StreamCommand, StreamMismatch,
+    StreamPage, StreamQuery, StreamReply, StreamRpc, StreamStats, SubscriptionFilter,
+    SubscriptionView, TopicCounts, TraceEvent, TraceTarget, TracedPublish,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
 pub use metrics::{

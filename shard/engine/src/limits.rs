@@ -37,7 +37,13 @@ pub const MATCHES_PER_TURN_MAX: usize = 4096;
 /// Subscribers on one shard that get a message in the turn in which it is routed. Full: it is a broadcast, and takes several turns.
 pub const RECEIVERS_AT_ONCE_MAX: usize = 4096;
 
-/// Sessions that get their pending broadcasts in one turn. Full: the rest follows in the next turn.
+/// Bytes of a broadcast's payload that is stored in several turns, once for each. Full: stored sessions get it in one turn.
+pub const STORED_BROADCAST_BYTES_MAX: usize = 16 << 10;
+
+/// Stored sessions that get a broadcast in one turn. Full: the rest follows in the next turn.
+pub const BROADCAST_STORED_PER_TURN_MAX: usize = 2048;
+
+/// Other sessions that get their pending broadcasts in one turn. Full: the rest follows in the next turn.
 pub const BROADCAST_SESSIONS_PER_TURN_MAX: usize = 256;
 
 /// Unfinished broadcasts of a shard. Full: the oldest is finished at once.
@@ -151,6 +157,9 @@ pub const ATTRIBUTE_NAME_BYTES_MAX: usize = 64;
 /// equal another client's.
 pub const ATTRIBUTE_BYTES_MAX: usize = 256;
 
+/// Values of one attribute. Full: the client is refused, because a deny rule could need any of them.
+pub const ATTRIBUTE_VALUES_MAX: usize = 256;
+
 /// Bytes of CONNECT user properties available for deriving attributes. Full: the rest is omitted.
 pub const USER_PROPERTY_BYTES_MAX: usize = 4096;
 
@@ -182,6 +191,9 @@ pub const ADMIN_WORK_MAX: usize = 4096;
 
 /// Rows in the reply to one admin query. Full: as above.
 pub const ADMIN_ROWS_MAX: usize = 256;
+
+/// Retained topics that one admin query counts. Full: as above.
+pub const ADMIN_BRANCH_ENTRIES_MAX: usize = 1 << 16;
 
 /// Slot groups in the diagnostics table: about 120 KB per shard, allocated on first use. Full: the
 /// oldest entry in the client's group is evicted.

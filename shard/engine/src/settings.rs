@@ -43,6 +43,8 @@ pub struct Settings {
     pub shared: SharedSettings,
     /// `$SYS` events of clients.
     pub events: EventSettings,
+    /// Whether events, denied wills and malformed packets are treated as in EMQX.
+    pub emqx_compatibility: bool,
     /// Subscriptions that every client gets when it connects; at most [`crate::limits::AUTO_SUBSCRIPTIONS_MAX`].
     pub auto_subscribe: Vec<AutoSubscription>,
     /// Topic rewriting, in order, the last match wins; at most [`crate::limits::REWRITE_RULES_MAX`].
@@ -119,6 +121,7 @@ impl Default for Settings {
             delayed: DelayedSettings::default(),
             shared: SharedSettings::default(),
             events: EventSettings::default(),
+            emqx_compatibility: false,
             auto_subscribe: Vec::new(),
             rewrite: Vec::new(),
             store_wait_max: Duration::from_secs(10),

@@ -46,6 +46,7 @@ mod rules;
 mod sessions;
 mod shutdown;
 mod slow_links;
+mod stored_rules;
 mod subscribing;
 mod unread_responses;
 mod window;

@@ -161,6 +161,19 @@ impl Republish {
     ///
     /// A template gives what MQTT does not allow, or the rule's budget is used up.
     pub fn render<'a>(&'a self, output: &Output<'a>) -> Result<Republished<'a>, EvalError> {
+        self.render_with(output, false)
+    }
+
+    /// Like [`Self::render`]. If `is_lenient`, the topic may have control characters.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Self::render`].
+    pub fn render_with<'a>(
+        &'a self,
+        output: &Output<'a>,
+        is_lenient: bool,
+    ) -> Result<Republished<'a>, EvalError> {
         let mut properties = Buffer::new(output.context);
         for (property, template) in &self.properties {
             let value = template.value(output)?;
@@ -178,8 +191,12 @@ impl Republish {
             expiry_interval_s = expiry(template.value(output)?)?;
         }
         self.write_user_properties(&mut properties, output, forwards)?;
+        let topic = self.topic.render(output)?;
         Ok(Republished {
-            topic: TopicRef::from_bytes(self.topic.render(output)?)?,
+            topic: match TopicRef::from_bytes(topic) {
+                Err(_) if is_lenient => TopicRef::from_bytes_lenient(topic)?,
+                checked => checked?,
+            },
             payload,
             qos: qos(self.qos.value(output)?)?,
             retain: retain(self.retain.value(output)?)?,

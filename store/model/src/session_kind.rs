@@ -3,6 +3,7 @@
 //! | Kind | Client ID | Other fields |
 //! | --- | --- | --- |
 //! | `Client` | the client's | as named |
+//! | `Client`, [imported](ClientSession::is_imported) | the client's | the highest `epoch` |
 //! | `Partial` | the client's | `is_arriving` |
 //! | `Ended` | the client's | `is_arriving`, and the zone `\0ended` |
 //! | `Stream` | `\0stream/NAME` | the metadata in `username`, and `undeclared_at` in `detached_at` |
@@ -44,11 +45,11 @@ pub struct ClientSession {
     pub detached_at: Option<UnixMillis>,
     /// The zone whose limits apply; empty if none.
     pub zone: Box<str>,
-    /// Empty in new records.
+    /// Empty in new records, except in those of [`Self::imported`].
     pub legacy: LegacyOwnership,
 }
 
-/// Fields from clusters of version 0.1 and 0.2, which nothing interprets.
+/// Fields from clusters of version 0.1 and 0.2.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LegacyOwnership {
     /// The claim epoch.
@@ -64,6 +65,25 @@ pub struct StreamDeclaration {
     pub metadata: Option<StreamMetadata>,
     /// Since when the configuration has lacked it.
     pub undeclared_at: Option<UnixMillis>,
+}
+
+/// Marks an imported session. No cluster has reached this epoch, and every release keeps it until a client connects.
+const IMPORTED_EPOCH: u64 = u64::MAX;
+
+impl ClientSession {
+    /// An empty record of a session that is copied from another broker.
+    #[must_use]
+    pub fn imported() -> Self {
+        let mut record = Self::default();
+        record.legacy.epoch = IMPORTED_EPOCH;
+        record
+    }
+
+    /// Whether it was copied from another broker, and no client has resumed it.
+    #[must_use]
+    pub const fn is_imported(&self) -> bool {
+        self.legacy.epoch == IMPORTED_EPOCH
+    }
 }
 
 impl SessionKind {

@@ -2,12 +2,18 @@
 
 use core::fmt;
 
-use crate::limits::{ATTRIBUTE_BYTES_MAX, ATTRIBUTE_NAME_BYTES_MAX, ATTRIBUTES_MAX};
+use crate::limits::{
+    ATTRIBUTE_BYTES_MAX, ATTRIBUTE_NAME_BYTES_MAX, ATTRIBUTE_VALUES_MAX, ATTRIBUTES_MAX,
+};
+
+/// Precedes each member of a list. No value contains a control character.
+const MEMBER: char = '\x1f';
 
 /// Name-value pairs that a client has from authentication until it disconnects. An empty set does
 /// not allocate.
 ///
-/// Invariant: every name and value is non-empty, NUL-terminated, and contains no other NUL.
+/// Invariant: every name and value is non-empty, NUL-terminated, and contains no other NUL. A list
+/// is stored as its JSON text, which events borrow, followed by its members.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ClientAttributes(Box<str>);
 
@@ -18,13 +24,36 @@ impl ClientAttributes {
     /// are allowed), if the value is empty, too long or has control characters, or if there are
     /// already [`ATTRIBUTES_MAX`] other attributes.
     pub fn set(&mut self, name: &str, value: &str) -> bool {
-        let is_valid_length = (1..=ATTRIBUTE_BYTES_MAX).contains(&value.len());
-        let others = self.iter().filter(|(other, _)| *other != name);
-        if !Self::is_valid_name(name)
-            || !is_valid_length
-            || value.contains(char::is_control)
-            || others.clone().count() >= ATTRIBUTES_MAX
+        is_valid_value(value) && self.store(name, value)
+    }
+
+    /// Sets an attribute to a list. A single member that is safe as a topic level becomes a plain value.
+    ///
+    /// Fails like [`Self::set`], and if there are no values or more than [`ATTRIBUTE_VALUES_MAX`].
+    pub fn set_list(&mut self, name: &str, values: &[&str]) -> bool {
+        if let [value] = values
+            && !value.contains(['/', '+', '#'])
         {
+            return self.set(name, value);
+        }
+        if !(1..=ATTRIBUTE_VALUES_MAX).contains(&values.len())
+            || !values.iter().all(|value| is_valid_value(value))
+        {
+            return false;
+        }
+        let escape = |value: &&str| value.replace('\\', "\\\\").replace('"', "\\\"");
+        let escaped: Vec<_> = values.iter().map(escape).collect();
+        let mut stored = format!("[\"{}\"]", escaped.join("\",\""));
+        for value in values {
+            stored.push(MEMBER);
+            stored.push_str(value);
+        }
+        self.store(name, &stored)
+    }
+
+    fn store(&mut self, name: &str, value: &str) -> bool {
+        let others = self.entries().filter(|(other, _)| *other != name);
+        if !Self::is_valid_name(name) || others.clone().count() >= ATTRIBUTES_MAX {
             return false;
         }
         let mut all = String::new();
@@ -42,15 +71,37 @@ impl ClientAttributes {
         (1..=ATTRIBUTE_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_letter)
     }
 
-    /// The value of an attribute, which is never empty.
+    /// The value of an attribute, which is never empty. A list has none.
     #[must_use]
     pub fn find(&self, name: &str) -> Option<&str> {
-        let mut all = self.iter();
-        all.find_map(|(known, value)| (known == name).then_some(value))
+        self.stored(name).filter(|stored| !stored.contains(MEMBER))
     }
 
-    /// All names and values, the most recently set last.
+    /// Whether the attribute is a list.
+    #[must_use]
+    pub fn is_list(&self, name: &str) -> bool {
+        self.stored(name).is_some_and(|it| it.contains(MEMBER))
+    }
+
+    /// The members of a list, or the one value of another attribute.
+    pub fn values<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let stored = self.stored(name).unwrap_or_default();
+        let members = stored.split_once(MEMBER).map_or(stored, |it| it.1);
+        members.split_terminator(MEMBER)
+    }
+
+    /// All names and values, the most recently set last. A list is given as JSON text.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> + Clone {
+        self.entries()
+            .map(|(name, stored)| (name, stored.split_once(MEMBER).map_or(stored, |it| it.0)))
+    }
+
+    fn stored(&self, name: &str) -> Option<&str> {
+        let mut all = self.entries();
+        all.find_map(|(known, stored)| (known == name).then_some(stored))
+    }
+
+    fn entries(&self) -> impl Iterator<Item = (&str, &str)> + Clone {
         let mut parts = self.0.split_terminator('\0');
         core::iter::from_fn(move || Some((parts.next()?, parts.next()?)))
     }
@@ -60,6 +111,10 @@ impl ClientAttributes {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
+}
+
+fn is_valid_value(value: &str) -> bool {
+    (1..=ATTRIBUTE_BYTES_MAX).contains(&value.len()) && !value.contains(char::is_control)
 }
 
 impl fmt::Debug for ClientAttributes {

@@ -7,7 +7,7 @@ use wire_message::{ClientId, Seed};
 use wire_mqtt::ReasonCode;
 
 use super::cache::AclCache;
-use super::{Access, AclAction, Principal};
+use super::{Access, AclAction, Principal, RuleChanges};
 use crate::key::ConnectionKey;
 
 /// Owns the access policy and the ACL cache, and keeps the two consistent.
@@ -20,6 +20,8 @@ pub(crate) struct Authorizer {
     cache_generation: u32,
     /// Whether the policy can deny anything that connected clients do.
     is_restricted: bool,
+    /// Whether a CONNECT must wait for the client's stored rules.
+    has_stored_rules: bool,
     /// Whether an operator traces ACL decisions, which the fast path does not report.
     is_traced: bool,
     cache: AclCache,
@@ -39,6 +41,7 @@ impl Authorizer {
             policy_version: 0,
             cache_generation: 0,
             is_restricted: !policy.permits_all(),
+            has_stored_rules: has_stored_rules(&*policy),
             is_traced: false,
             cache: AclCache::new(seed, &*policy),
             policy,
@@ -75,6 +78,15 @@ impl Authorizer {
         self.is_restricted
     }
 
+    pub(crate) const fn has_stored_rules(&self) -> bool {
+        self.has_stored_rules
+    }
+
+    /// The version of the stored rules; 0 if they have not changed since the start.
+    pub(crate) fn rules_version(&self) -> u32 {
+        self.policy.rule_changes().map_or(0, RuleChanges::version)
+    }
+
     pub(crate) const fn is_traced(&self) -> bool {
         self.is_traced
     }
@@ -86,6 +98,7 @@ impl Authorizer {
     /// Installs another policy, and returns the former one.
     pub(crate) fn replace(&mut self, policy: Arc<dyn Access>) -> Arc<dyn Access> {
         self.is_restricted = !policy.permits_all();
+        self.has_stored_rules = has_stored_rules(&*policy);
         self.policy_version = self.policy_version.wrapping_add(1);
         self.cache.change(&*policy);
         core::mem::replace(&mut self.policy, policy)
@@ -124,4 +137,9 @@ impl Authorizer {
         deferred_by == self.version()
             || deferred_by.cache_generation == self.cache_generation && actions.all(is_valid)
     }
+}
+
+fn has_stored_rules(policy: &dyn Access) -> bool {
+    let changes = policy.rule_changes();
+    changes.is_some_and(RuleChanges::has_stored_rules)
 }

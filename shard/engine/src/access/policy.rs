@@ -12,6 +12,7 @@ use wire_message::{ClientId, Qos};
 use wire_mqtt::{Connect, ReasonCode};
 
 use super::attributes::ClientAttributes;
+use super::stored_rules::{RuleChanges, StoredRules};
 use super::transport_info::Certificate;
 use crate::admission::TenantPermit;
 use crate::limits::DECISIONS_PER_CLIENT_MAX;
@@ -36,12 +37,6 @@ pub struct Principal<'a> {
 }
 
 impl<'a> Principal<'a> {
-    /// The value of a client attribute.
-    #[must_use]
-    pub fn attribute(&self, name: &str) -> Option<&'a str> {
-        self.grant?.attributes.find(name)
-    }
-
     /// The client certificate, if one was presented.
     #[must_use]
     pub fn certificate(&self) -> Option<&'a Certificate> {
@@ -187,6 +182,11 @@ pub trait Access: AclRules {
         0
     }
 
+    /// The recent changes of the rules that are stored per client ID and user name, if the policy has such a table.
+    fn rule_changes(&self) -> Option<&dyn RuleChanges> {
+        None
+    }
+
     /// The maximum number of control plane decisions cached per client.
     fn decisions_max(&self) -> u32 {
         DECISIONS_PER_CLIENT_MAX
@@ -229,6 +229,8 @@ pub struct Grant {
     pub superuser: bool,
     /// Per-client ACL rules, evaluated before all others.
     pub rules: Option<Arc<dyn AclRules>>,
+    /// The rules of its client ID and user name in the built-in database. Set by the shard.
+    pub stored_rules: Option<StoredRules>,
     /// When the credentials expire and the client is disconnected.
     pub expires_at: Option<UnixMillis>,
     /// The enhanced authentication method, if one was used. Re-authentication must use it too.
@@ -275,10 +277,14 @@ pub(crate) struct Granted {
 impl Granted {
     /// The grant of a client that was accepted without the control plane.
     pub(crate) fn of(certificate: Option<Arc<Certificate>>) -> Self {
-        Self::from(Grant {
-            certificate,
+        let grant = |certificate| Grant {
+            certificate: Some(certificate),
             ..Grant::default()
-        })
+        };
+        Self {
+            is_user: false,
+            full: certificate.map(|certificate| Arc::new(grant(certificate))),
+        }
     }
 
     /// Returns `connect` with the effective username.
@@ -313,6 +319,7 @@ impl Granted {
         let grant = Arc::make_mut(self.full.get_or_insert_default());
         grant.attributes.clone_from(&before.attributes);
         grant.client_id.clone_from(&before.client_id);
+        grant.stored_rules.clone_from(&before.stored_rules);
         grant.tenant.clone_from(&before.tenant);
     }
 }

@@ -75,7 +75,7 @@ impl Cost {
         };
         // A malformed SUBSCRIBE is refused later, so only its bytes are charged.
         if is(PacketType::Subscribe)
-            && let Ok(Packet::Subscribe(it)) = Packet::decode(packet, version, Side::Server)
+            && let Ok(Packet::Subscribe(it)) = Packet::decode_lenient(packet, version, Side::Server)
         {
             cost.subscriptions = it.requests.iter().count() as u64;
         }

@@ -38,6 +38,11 @@ impl FilteredSessions {
         self.0.get_mut(key.index() as usize)?.as_deref_mut()
     }
 
+    /// The identity by which an offline session's messages are filtered.
+    pub(super) fn offline_mut(&mut self, key: SessionKey) -> Option<&mut OwnedPrincipal> {
+        Some(&mut self.find_mut(key)?.offline.as_mut()?.0)
+    }
+
     fn add(&mut self, key: SessionKey, filter: FilterRef<'_>, qos: Qos) {
         let index = key.index() as usize;
         if self.0.len() <= index {

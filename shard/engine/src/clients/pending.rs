@@ -11,7 +11,8 @@ use super::connection::Connection;
 use super::retained_runs::RetainedRuns;
 use super::tap::Hooked;
 use crate::access::{
-    AclRequest, Certificate, DeferringPolicy, Granted, PeerProcess, Permission, TransportInfo,
+    AclRequest, Certificate, DeferringPolicy, Granted, LoadedRules, PeerProcess, Permission,
+    TransportInfo,
 };
 use crate::interface::{AuthState, Cause};
 use crate::key::SessionKey;
@@ -32,6 +33,12 @@ pub(crate) struct PendingPacket {
     pub(crate) retained: RetainedRuns,
     /// The limit that ends or refuses the connection, as `skein why` names it.
     pub(crate) limit: Option<&'static str>,
+    /// The reason that EMQX gives for the end of the connection, if it differs.
+    pub(super) emqx_reason: Option<&'static str>,
+    /// Whether the packet has ID 0 and is not acknowledged yet.
+    pub(crate) has_zero_id: bool,
+    /// Whether the CONNECT is admitted without its will.
+    pub(super) is_will_withheld: bool,
     /// The deadline for waiting on the store.
     pub(crate) until: Option<Instant>,
     /// Whether that deadline has passed.
@@ -54,6 +61,8 @@ pub(crate) struct PendingPacket {
     pub(super) named: Option<ClientId>,
     /// The result of authentication.
     pub(crate) authenticated: Option<Result<Granted, ReasonCode>>,
+    /// The client's stored ACL rules.
+    pub(crate) loaded_rules: Option<Box<Result<LoadedRules, ReasonCode>>>,
     /// Why authentication has failed, for `skein why`.
     pub(crate) refusal_detail: Option<Box<str>>,
     /// Whether the CONNECT pauses after authentication, for a gateway.
@@ -127,6 +136,8 @@ pub(crate) enum Wait {
     Store,
     /// The owner of a topic's retained message.
     Stored,
+    /// The client's ACL rules to be read from disk.
+    StoredRules,
     /// A subscriber to catch up.
     Subscriber,
     /// The owners of filters, for a SUBSCRIBE that is consumed already.
@@ -141,6 +152,7 @@ impl PendingPacket {
     /// Whether the packet holds replies that the next packet would have to request again.
     pub(crate) const fn has_replies(&self) -> bool {
         self.authenticated.is_some()
+            || self.loaded_rules.is_some()
             || self.authorized.is_some()
             || self.resume_check.is_some()
             || self.exchange.is_some()
@@ -154,6 +166,7 @@ impl PendingPacket {
             // A consumed SUBSCRIBE still waits, but its results must not carry over to the next
             // packet.
             waiting: self.waiting,
+            has_zero_id: self.has_zero_id && self.waiting.is_some(),
             exchange: self.exchange.take(),
             ..Self::default()
         };
@@ -209,6 +222,7 @@ impl Cause {
             | Wait::Route
             | Wait::Rules
             | Wait::Stored
+            | Wait::StoredRules
             | Wait::Subscribed
             | Wait::Takeover(_)
             | Wait::Will(_) => None,

@@ -15,7 +15,7 @@ use crate::access::Granted;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::settings::{MqttSettings, RewriteAction, RewriteRule};
 
-pub(crate) use self::placeholders::Placeholders;
+pub use self::placeholders::Placeholders;
 
 /// A topic that may be the packet's own or a new one.
 #[derive(Clone, Debug, PartialEq, Eq)]

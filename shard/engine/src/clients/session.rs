@@ -48,6 +48,8 @@ pub(crate) struct Session {
     pub(crate) zone: Zone,
     /// Whether it was recovered at startup and is not yet loaded.
     pub(crate) never_loaded: bool,
+    /// Whether it was copied from another broker, and no client has resumed it.
+    pub(crate) is_imported: bool,
 }
 
 /// Session fields that few clients need, boxed.
@@ -115,6 +117,10 @@ impl Session {
     /// The grant as a shared reference.
     pub(crate) fn shared_grant(&self) -> Option<&Arc<Grant>> {
         self.extras.as_ref()?.identity.grant.full.as_ref()
+    }
+
+    pub(super) fn grant_mut(&mut self) -> &mut Option<Arc<Grant>> {
+        &mut self.extras.get_or_insert_default().identity.grant.full
     }
 
     /// The client's tenant permit, if any.
@@ -202,6 +208,10 @@ impl Session {
     /// The principal and ACL request of a delayed will, for rechecks if the ACL changes.
     pub(crate) fn will_principal(&self) -> Option<&(OwnedPrincipal, AclRequest)> {
         self.extras.as_ref()?.will_principal.as_deref()
+    }
+
+    pub(super) fn will_principal_mut(&mut self) -> Option<&mut OwnedPrincipal> {
+        Some(&mut self.extras.as_mut()?.will_principal.as_mut()?.0)
     }
 
     /// Stores the principal and ACL request of a will that is pending after a disconnect.

@@ -1,5 +1,6 @@
 //! Handling inputs from the control plane.
 
+mod copies;
 mod query;
 mod trace;
 mod trace_points;
@@ -84,6 +85,8 @@ impl Engine {
             ControlInput::RuleEffects(id, effects) => {
                 self.apply_effects(id, effects, now, out);
             }
+            ControlInput::Recheck(clients) => self.recheck_first(&clients, now, out),
+            ControlInput::LoadedRules(key, it) => self.clients.handle_loaded_rules(key, it, out),
             ControlInput::Rules(set) => self.change_rules(set, out),
             ControlInput::Settings(settings) => self.change_settings(settings, now),
             ControlInput::Streams(definitions) => self.declare_streams(&definitions, now, out),
@@ -94,6 +97,8 @@ impl Engine {
 
     fn change_settings(&mut self, settings: Arc<Settings>, now: Instant) {
         self.clients.replace_settings(settings);
+        let is_lenient = self.is_lenient();
+        self.clients.rules.state.runner.set_lenient(is_lenient);
         self.reconfigure_retained(now);
         self.update_tapped_topics();
         self.clients.update_fast_path();
@@ -126,6 +131,8 @@ impl Engine {
                 Granted::from(grant)
             });
             pending.authenticated = Some(verdict);
+            // Rules that were read under an earlier policy belong to the claimed names, which the grant may replace.
+            pending.loaded_rules = None;
             pending.refusal_detail = detail;
         }
         self.clients.resume(key, Wait::Authenticated, out);
@@ -140,7 +147,7 @@ impl Engine {
         until: Instant,
         out: &mut Outputs,
     ) {
-        let is_packet = trigger == AclTrigger::Packet;
+        let is_packet = matches!(trigger, AclTrigger::Packet | AclTrigger::Will);
         if let Some(connection) = self.clients.connections.get_mut(key) {
             let pending = connection.pending_mut();
             if is_packet {

@@ -376,15 +376,19 @@ impl AclHandler<'_> {
         };
         self.clients.park(key, Wait::Authorized);
         let deferred_by = self.clients.authorizer.version();
+        let mut trigger = AclTrigger::Packet;
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.pending_mut().deferred_by = deferred_by;
+            if connection.session.is_none() && self.clients.settings.emqx_compatibility {
+                trigger = AclTrigger::Will;
+            }
         }
         self.clients.counters.client_authorize += 1;
         out.control(ControlOutput::Authorize {
             connection: key,
             principal,
             requests,
-            trigger: AclTrigger::Packet,
+            trigger,
         });
         Authorization::Deferred
     }

@@ -73,10 +73,9 @@ impl Engine {
         if let Some(step) = self.relocate(key, &client, (connect, &negotiated), out) {
             return step;
         }
-        if let Err((will, reason)) = self.check_will(connect) {
-            let anonymous = (&client, &Granted::default());
-            let principal = |clients: &Clients| clients.new_principal(key, connect, anonymous);
-            self.clients.deny_will(principal, will, reason, out);
+        if let Err(fault @ (_, reason)) = self.check_will(connect)
+            && self.refuses_will(key, (connect, &client), fault, out)
+        {
             return self.refuse_client(key, (connect, &client), reason, now, out);
         }
         let mut auth = self.auth_handler();
@@ -253,6 +252,24 @@ impl Engine {
             return Err((will, ReasonCode::TopicNameInvalid));
         }
         Ok(())
+    }
+
+    /// Reports a will whose topic no client may use. Returns whether the client is refused for it.
+    #[cold]
+    fn refuses_will(
+        &mut self,
+        key: ConnectionKey,
+        (connect, client): (&Connect<'_>, &ClientId),
+        (will, reason): (&Will<'_>, ReasonCode),
+        out: &mut Outputs,
+    ) -> bool {
+        if self.clients.is_will_withheld(key) {
+            return false;
+        }
+        let anonymous = (client, &Granted::default());
+        let principal = |clients: &Clients| clients.new_principal(key, connect, anonymous);
+        self.clients.deny_will(principal, will, reason, out);
+        reason != ReasonCode::NotAuthorized || !self.clients.withhold_will(key)
     }
 
     /// Refuses an authenticated client, and reports a denial if a limit or overload is the cause.

@@ -3,6 +3,7 @@
 use wire_message::Instant;
 use wire_mqtt::{
     DecodeError, Frame, Packet, PacketType, Publish, ReasonCode, Side, Version, frame,
+    frame_lenient, has_zero_packet_id,
 };
 
 use super::Engine;
@@ -163,7 +164,7 @@ impl Engine {
         }
 
         let limit = self.clients.mqtt_at(key).connect.packet_bytes_max;
-        let size = match frame(rest, limit) {
+        let size = match self.frame(rest, limit) {
             Ok(Frame::Whole { size }) => size as usize,
             Ok(Frame::More { wanted })
                 if wanted as usize > SHORT_PACKET_BYTES_MAX
@@ -249,12 +250,16 @@ impl Engine {
         let step = if is_publish && connected {
             match Publish::decode(bytes, version, Side::Server) {
                 Ok(publish) => self.handle_publish(key, &publish, now, out),
-                Err(error) => self.handle_malformed(key, bytes, error, now, out),
+                Err(error) => self.handle_malformed_publish(key, bytes, error, now, out),
             }
         } else {
-            match Packet::decode(bytes, version, Side::Server) {
-                Ok(packet) if connected => self.connected_packet(key, &packet, now, out),
-                Ok(packet) => match self.first_packet(key, &packet, bytes, now, out) {
+            let mut decoded = Packet::decode(bytes, version, Side::Server);
+            if decoded.is_err() {
+                self.decode_leniently(key, bytes, &mut decoded);
+            }
+            match decoded {
+                Ok(ref packet) if connected => self.connected_packet(key, packet, now, out),
+                Ok(ref packet) => match self.first_packet(key, packet, bytes, now, out) {
                     Step::Parked => self.send_proxy_open(key, bytes, now, out),
                     step @ (Step::Done | Step::Gone | Step::Last) => step,
                 },
@@ -265,6 +270,60 @@ impl Engine {
             self.mark_consumed(key, index(bytes.len()), is_publish, now);
         }
         step
+    }
+
+    /// Whether a malformed packet is decoded again with [`Packet::decode_lenient`].
+    #[cold]
+    pub(super) fn is_lenient(&self) -> bool {
+        self.clients.settings.emqx_compatibility && self.cluster.has_lenient_packets()
+    }
+
+    /// Finds a client's packet at the start of `bytes`.
+    #[inline]
+    pub(super) fn frame(&self, bytes: &[u8], limit: u32) -> Result<Frame, DecodeError> {
+        match frame(bytes, limit) {
+            Err(_) if self.is_lenient() => frame_lenient(bytes, limit),
+            found => found,
+        }
+    }
+
+    /// Replaces the error in `decoded` with the packet, if its faults are tolerated.
+    #[cold]
+    fn decode_leniently<'a>(
+        &mut self,
+        key: ConnectionKey,
+        bytes: &'a [u8],
+        decoded: &mut Result<Packet<'a>, DecodeError>,
+    ) {
+        let connection = self.clients.connections.get(key);
+        let Some(connection) = connection.filter(|_| self.is_lenient()) else {
+            return;
+        };
+        let again = Packet::decode_lenient(bytes, connection.version, Side::Server);
+        // Reserved flags are what reveals another protocol.
+        if again.is_ok() || !matches!(decoded, Err(DecodeError::ReservedFlags)) {
+            *decoded = again;
+        }
+        if has_zero_packet_id(bytes) {
+            self.clients.expect_zero_id(key);
+        }
+    }
+
+    #[cold]
+    fn handle_malformed_publish(
+        &mut self,
+        key: ConnectionKey,
+        bytes: &[u8],
+        error: DecodeError,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        let mut decoded = Err(error);
+        self.decode_leniently(key, bytes, &mut decoded);
+        if let Ok(Packet::Publish(publish)) = &decoded {
+            return self.handle_publish(key, publish, now, out);
+        }
+        self.handle_malformed(key, bytes, decoded.err().unwrap_or(error), now, out)
     }
 
     /// Counts an applied packet and clears its pending state.

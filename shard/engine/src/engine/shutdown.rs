@@ -144,7 +144,11 @@ impl Engine {
                     || !self.rings.is_idle(self.info.shards)
                     || !store.is_settled()
             }
-            Phase::Confirming => !self.internal.is_empty() || !store.journal().is_submitted(),
+            Phase::Confirming => {
+                !self.internal.is_empty()
+                    || !self.broadcasts.is_empty()
+                    || !store.journal().is_submitted()
+            }
             Phase::Running | Phase::Held | Phase::Draining(_) | Phase::Over => false,
         }
     }

@@ -3,6 +3,7 @@
 //! SUBACK is sent once all owners, and optionally all nodes, have confirmed.
 
 mod interest;
+mod operator;
 mod options;
 mod persistent;
 mod register;
@@ -24,7 +25,7 @@ use super::Engine;
 use super::cluster::is_placeholder;
 use super::receive::Step;
 use crate::clients::{Authorization, TimerId, Wait, is_within_limits, limit};
-use crate::interface::{Cause, Outputs, RingMessage};
+use crate::interface::{Cause, ControlRequestId, CopyOutcome, Outputs, RingMessage};
 use crate::key::{ConnectionKey, OfSubscribe, SessionKey, SubscribeKey};
 use crate::limits::FILTERS_PER_TURN_MAX;
 use crate::routing::Request;
@@ -45,14 +46,18 @@ enum Reply {
     Suback(PacketId),
     /// For automatic subscriptions.
     Connack,
-    /// Nothing: an operator has made them, or they are being stored.
+    /// To an operator who has subscribed an offline session.
+    Operator(ControlRequestId),
+    /// To an operator who has copied a session from another broker.
+    Copy(ControlRequestId, CopyOutcome),
+    /// Nothing: an operator has made them for a connected client, or they are being stored.
     None,
 }
 
 /// A SUBSCRIBE in progress, or subscriptions that the broker makes.
 #[derive(Debug)]
 pub(crate) struct Progress {
-    connection: ConnectionKey,
+    connection: Option<ConnectionKey>,
     session: SessionKey,
     reply: Reply,
     items: Vec<Item>,
@@ -194,7 +199,7 @@ impl Engine {
     }
 
     /// Subscribes a client on an operator's request. Returns the SUBACK reason code.
-    pub(super) fn subscribe_for_operator(
+    fn subscribe_for_operator(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -333,7 +338,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let progress = Progress {
-            connection,
+            connection: Some(connection),
             session,
             reply,
             items,
@@ -355,7 +360,8 @@ impl Engine {
         let Some(progress) = self.subscribing.get_mut(key) else {
             return;
         };
-        if progress.started > 0 && !self.clients.connections.contains(progress.connection) {
+        let is_closed = |it| !self.clients.connections.contains(it);
+        if progress.started > 0 && progress.connection.is_some_and(is_closed) {
             // The session may have another client by now.
             progress.items.truncate(progress.started);
         }

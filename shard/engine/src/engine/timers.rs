@@ -62,8 +62,7 @@ impl Engine {
 
     #[cold]
     fn continue_long_work(&mut self, now: Instant, out: &mut Outputs) {
-        self.broadcast_handler().advance(out);
-        self.has_long_work = !self.broadcasts.is_empty();
+        self.has_long_work = self.broadcast_handler().advance(out);
         self.end_lost_streams(now, out);
         if self.stopping.take_turn() {
             self.advance_stop(now, out);

@@ -1,6 +1,7 @@
 //! Admin queries and their replies.
 
 mod clients;
+mod copies;
 mod messages;
 
 use std::sync::Arc;
@@ -8,7 +9,8 @@ use std::sync::Arc;
 use core::time::Duration;
 
 use cluster_link::PeerSet;
-use store_model::{Answer, Read, WallClock};
+use shard_topics::{BranchQuery, Branches};
+use store_model::{Answer, ClientSession, Read, WallClock};
 use wire_message::{ClientId, Qos, TopicFilter, TopicName};
 use wire_mqtt::ReasonCode;
 
@@ -16,7 +18,7 @@ use super::activity::{ActivityPage, ActivityQuery};
 use super::control::OwnedPrincipal;
 use super::diagnostics::{Diagnostic, DropSample, RefusalView};
 use super::gaps::{GapReport, KnownGroups};
-use super::ring::RetainedQuery;
+use super::ring::{NotRetained, RetainedQuery};
 use super::trace::TopicCounts;
 use super::{StreamMismatch, StreamQuery, StreamReply};
 use crate::access::AclRequest;
@@ -26,6 +28,7 @@ pub use self::clients::{
     AdminSubscription, ClientFilter, ClientView, ConnectionView, SlowState, SlowView,
     SubscriptionFilter, SubscriptionView,
 };
+pub use self::copies::{CopyOutcome, RetainedCopy, SessionCopy};
 pub use self::messages::{
     DelayedId, DelayedView, MessageView, MessagesOf, MessagesPage, RetainedPage, RetainedView,
 };
@@ -37,6 +40,15 @@ pub enum AdminQuery {
     Access(PageRequest<Option<Box<str>>>),
     /// When clients were connected and active. Answered with [`AdminReply::Activity`].
     Activity(ActivityQuery),
+    /// Count retained topics by branch. Answered with [`AdminReply::Branches`].
+    Branches(Box<BranchQuery>),
+    /// Retain those of these messages whose topics the shard owns, without publishing them. Answered with
+    /// [`AdminReply::RetainedCopied`], or with [`AdminReply::Done`] if the store has no room now.
+    CopyRetained(Arc<[RetainedCopy]>),
+    /// Create or complete an offline session. Answered with [`AdminReply::SessionCopied`].
+    CopySession(Arc<SessionCopy>),
+    /// Set a connected client's keep alive, in seconds. Answered with [`AdminReply::Done`].
+    KeepAlive(Box<str>, u16),
     /// Cancel a delayed message. Answered with [`AdminReply::Done`].
     Cancel(DelayedId),
     /// List connected and offline sessions. Answered with [`AdminReply::Clients`].
@@ -100,9 +112,9 @@ pub enum AdminQuery {
     Topics(PageRequest<()>),
     /// List a client's recent diagnostics. Answered with [`AdminReply::Diagnostics`].
     Diagnostics(Box<str>),
-    /// Remove a subscription, given the client ID and the filter as the client would send it.
-    /// Answered with [`AdminReply::Subscribed`].
-    Unsubscribe(Box<str>, Box<str>),
+    /// Remove a subscription, given the client ID and the filter as the client would send it, and
+    /// [`AdminSubscription::record`]. Answered with [`AdminReply::Subscribed`].
+    Unsubscribe(Box<str>, Box<str>, Option<Box<ClientSession>>),
     /// List the other nodes known to have interest in this filter. Answered with
     /// [`AdminReply::RemoteInterest`].
     RemoteInterest(Box<str>),
@@ -118,6 +130,17 @@ pub enum AdminReply {
     Access(ListPage<AccessView>),
     /// Open or ended connections.
     Activity(ActivityPage),
+    /// The next branches of retained topics.
+    Branches(Branches),
+    /// The number of leading messages accepted. The next could not be delayed.
+    DelayRefused(usize),
+    /// The result for each message that the shard owns, by its index.
+    RetainedCopied(Vec<(usize, Result<(), NotRetained>)>),
+    /// The outcome, and the filters that were refused.
+    SessionCopied(CopyOutcome, Vec<Box<str>>),
+    /// All messages are accepted, and those with these indexes had no subscriber. Only with
+    /// [`crate::Settings::emqx_compatibility`].
+    Unmatched(Vec<usize>),
     /// The number of leading messages accepted, and the full buffer that refused the next.
     BufferFull(usize, Box<str>),
     /// The number of leading messages accepted. A full declared queue refused the next.

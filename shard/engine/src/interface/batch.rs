@@ -117,7 +117,7 @@ impl<'a> PublishBatchRef<'a> {
     /// The message of a packet, or `None` if the topic is invalid, which the sender has already
     /// ruled out.
     pub(crate) fn checked(&self, plain: &RawPublish<'a>) -> Option<MessageRef<'a>> {
-        let topic = TopicRef::from_bytes(plain.topic).ok()?;
+        let topic = TopicRef::from_bytes_lenient(plain.topic).ok()?;
         let BatchOrigin { publisher, now, .. } = self.sender;
         Some(simple_message(plain, topic, publisher, now))
     }

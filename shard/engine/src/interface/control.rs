@@ -18,8 +18,8 @@ use super::admin::{AdminQuery, AdminReply};
 use super::diagnostics::Denial;
 use super::trace::{TraceEvent, TraceTarget};
 use crate::access::{
-    Access, AclRequest, Certificate, ClientAttributes, CredentialKind, Grant, PeerProcess,
-    Permission, Principal,
+    Access, AclRequest, Certificate, ClientAttributes, CredentialKind, Grant, LoadedRules,
+    PeerProcess, Permission, Principal,
 };
 use crate::key::ConnectionKey;
 use crate::metrics::{Counters, Gauges, Latencies};
@@ -97,6 +97,10 @@ pub enum ControlInput {
     /// Remove finished entries from action buffers. Those of a partition come with their [term](crate::BufferEvent),
     /// and stay if that has ended.
     Release(Vec<(Number, Release)>),
+    /// Apply the access policy to these client IDs now, ahead of the other sessions.
+    Recheck(Arc<[ClientId]>),
+    /// The answer to [`ControlOutput::LoadRules`]. `None` if they are unreadable, which refuses the client.
+    LoadedRules(ConnectionKey, Option<LoadedRules>),
     /// Replace the rule set.
     Rules(Arc<RuleSet>),
     /// Replace the settings. A connection keeps its protocol limits, rewrite rules and automatic subscriptions. Zones must keep
@@ -131,6 +135,17 @@ pub enum ControlOutput {
         /// What triggered the check.
         trigger: AclTrigger,
     },
+    /// Read a client's stored ACL rules. The connection waits for [`ControlInput::LoadedRules`].
+    LoadRules {
+        /// The connection.
+        connection: ConnectionKey,
+        /// The client ID, without its tenant.
+        client: ClientId,
+        /// The user name, even if it is not authenticated: re-authentication can change that.
+        username: Option<Box<str>>,
+    },
+    /// All sessions have the stored ACL rules of this [version](crate::RuleChanges::version), or of a later one.
+    RulesApplied(u32),
     /// An action was denied.
     Denied(Box<Denial>),
     /// The number of further denials that were not reported individually.
@@ -184,6 +199,8 @@ pub enum AclTrigger {
     Resume,
     /// The ACL has changed. Like [`Self::Resume`], but the connection does not wait.
     Recheck,
+    /// Like [`Self::Packet`], for a will that is dropped if it is denied. It stays undecided as with [`Self::Resume`].
+    Will,
 }
 
 /// An owned [`Principal`](crate::Principal), for requests to the control plane.

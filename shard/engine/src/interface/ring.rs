@@ -115,6 +115,8 @@ pub struct Interested {
     pub filter: TopicFilter,
     /// The kind of subscription.
     pub options: InterestOptions,
+    /// The partition of a replicated session.
+    pub partition: Option<u16>,
 }
 
 /// The kind of subscription.

@@ -45,6 +45,8 @@ struct State {
     partitions: u16,
     /// Whether too much awaits the confirmation of partition leaders.
     are_leaders_behind: bool,
+    /// Whether a republished topic may have control characters.
+    is_lenient: bool,
     /// The second that `errors` and `report_bytes` count.
     second: i64,
     errors: u32,
@@ -103,6 +105,11 @@ impl RuleRunner {
     /// Sets the partition count and whether partition leaders are lagging.
     pub(crate) const fn set_cluster_state(&mut self, partitions: u16, are_leaders_behind: bool) {
         (self.state.partitions, self.state.are_leaders_behind) = (partitions, are_leaders_behind);
+    }
+
+    /// Sets whether a republished topic may have control characters.
+    pub const fn set_lenient(&mut self, is_lenient: bool) {
+        self.state.is_lenient = is_lenient;
     }
 
     /// A time close to `now` that no other message of this thread has. It makes the column `id` unique.
@@ -362,7 +369,7 @@ impl Run<'_> {
                 "republish: one message caused too many others",
             ));
         }
-        let message = republish.render(output)?;
+        let message = republish.render_with(output, self.state.is_lenient)?;
         if message.topic.as_str().starts_with("$SYS/") {
             return Err(Failure::Failed(
                 "republish: only the broker publishes below `$SYS/`".to_owned(),

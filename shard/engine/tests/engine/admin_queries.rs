@@ -432,6 +432,7 @@ fn an_operator_subscribes_and_unsubscribes_a_client() {
     };
     let subscribe = |client: &str, filter: &str| {
         AdminQuery::Subscribe(Box::new(AdminSubscription {
+            record: None,
             client: client.into(),
             filter: filter.into(),
             subscription: Subscription {
@@ -440,7 +441,7 @@ fn an_operator_subscribes_and_unsubscribes_a_client() {
             },
         }))
     };
-    let unsubscribe = |filter: &str| AdminQuery::Unsubscribe("c".into(), filter.into());
+    let unsubscribe = |filter: &str| AdminQuery::Unsubscribe("c".into(), filter.into(), None);
     for (query, code) in [
         (subscribe("nobody", "t"), None),
         (subscribe("c", "#/t"), Some(ReasonCode::TopicFilterInvalid)),

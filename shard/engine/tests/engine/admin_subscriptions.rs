@@ -14,6 +14,7 @@ use super::harness::Broker;
 
 fn subscribe(broker: &mut Broker, filter: &str) {
     let subscription = AdminSubscription {
+        record: None,
         client: "c".into(),
         filter: filter.into(),
         subscription: Subscription::default(),

@@ -74,7 +74,8 @@ pub(crate) fn packets(mut bytes: &[u8]) -> impl Iterator<Item = Packet<'_>> {
         };
         bytes.split_off(..size as usize)
     });
-    whole.filter_map(|packet| Packet::decode(packet, Version::V5, Side::Client).ok())
+    // A topic may have a control character. A skipped delivery would stay in flight forever.
+    whole.filter_map(|packet| Packet::decode_lenient(packet, Version::V5, Side::Client).ok())
 }
 
 /// The innermost layer of a connection to a stream gateway.

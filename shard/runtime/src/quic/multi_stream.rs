@@ -7,7 +7,7 @@ use shard_engine::StreamInfo;
 use shard_quic::{Endpoint, QuicKey, StreamId};
 use shard_quic_mux::{Refused, Stream, StreamReport, StreamRequest, Streams};
 use wire_message::Instant;
-use wire_mqtt::{Frame, PacketId, frame};
+use wire_mqtt::{Frame, PacketId, frame_lenient};
 
 use super::code;
 use super::outgoing::{Outgoing, StreamStopped};
@@ -184,7 +184,7 @@ impl MultiStream {
         let mut start = 0;
         let outcome = loop {
             let rest = &state.partial[start..];
-            match frame(rest, self.packet_bytes_max) {
+            match frame_lenient(rest, self.packet_bytes_max) {
                 Ok(Frame::Whole { size }) => {
                     let packet = &rest[..size as usize];
                     if let Err(refused) = streams.receive(stream, packet, &is_id_in_use, plain) {

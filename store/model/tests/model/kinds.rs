@@ -36,6 +36,8 @@ fn each_kind_of_session_record_keeps_its_fields() {
         is_arriving: true,
         ..of("c")
     };
+    let mut imported = of("c");
+    imported.epoch = u64::MAX;
     let stream = Session {
         expiry_s: u32::MAX,
         ..of("\0stream/s")
@@ -46,6 +48,7 @@ fn each_kind_of_session_record_keeps_its_fields() {
     };
     let kinds = [
         (SessionKind::Client(ClientSession::default()), of("c")),
+        (SessionKind::Client(ClientSession::imported()), imported),
         (SessionKind::Partial(ClientSession::default()), partial),
         (
             SessionKind::Ended(detached_at),

@@ -29,6 +29,7 @@ impl Clients {
         };
         let start = out.bytes.len();
         encode_ack(kind, id, reason, connection.version, &mut out.bytes);
+        self.restore_ack_id(key, (kind, id), (&mut out.bytes, start));
         self.counters.count_ack(kind);
         let length = crate::routing::index(out.bytes.len() - start);
         let packet = match kind {

@@ -12,8 +12,12 @@ impl Clients {
         if operations.is_empty() {
             return;
         }
-        // This shard's own writes reach the disk in order anyway.
-        let waits = waits.without(self.here);
+        // This shard's own writes reach the disk in order, except for promised ones.
+        let waits = if self.store.journal().has_promises() {
+            waits
+        } else {
+            waits.without(self.here)
+        };
         let store = &mut self.store;
         let Some(unmet) = store.unmet(&waits) else {
             return self.write_all(operations);

@@ -41,7 +41,7 @@ impl Session {
     }
 
     /// Whether `count` more messages of `cost` bytes in total fit within the limits.
-    fn fits(&self, (count, cost): (u64, u64), limits: &QueueLimits) -> bool {
+    pub(crate) fn fits(&self, (count, cost): (u64, u64), limits: &QueueLimits) -> bool {
         let (length, bytes) = self.queued();
         length + count <= limits.messages_max.into() && bytes + cost <= limits.bytes_max
     }

@@ -13,6 +13,13 @@ impl Clients {
         self.store.unmeasured().is_some() && self.store.reads().len() < COUNTS_MAX
     }
 
+    /// Whether the length of a recovered queue may still be unknown.
+    pub(crate) fn awaits_measuring(&self, session: &Session) -> bool {
+        session.never_loaded
+            && session.disk.as_ref().is_none_or(|it| !it.is_measured)
+            && (self.store.unmeasured().is_some() || self.store.reads().is_measuring())
+    }
+
     /// Advances the scan for unmeasured queues.
     pub(super) fn advance_measuring(&mut self) {
         for _ in 0..COUNT_STEPS_MAX {

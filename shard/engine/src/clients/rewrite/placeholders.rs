@@ -6,14 +6,17 @@ use std::borrow::Cow;
 use super::split_prefix;
 use crate::access::Grant;
 
-/// The values of the placeholders.
+/// A client's values for the placeholders in mount points and other topic templates.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Placeholders<'a> {
-    pub(crate) client: &'a str,
-    pub(crate) username: &'a str,
-    pub(crate) peer: SocketAddr,
+pub struct Placeholders<'a> {
+    /// The client ID.
+    pub client: &'a str,
+    /// The user name, or an empty string.
+    pub username: &'a str,
+    /// The client's address and port.
+    pub peer: SocketAddr,
     /// The result of authentication.
-    pub(crate) grant: Option<&'a Grant>,
+    pub grant: Option<&'a Grant>,
 }
 
 /// The prefix of attribute placeholders.
@@ -21,7 +24,8 @@ const ATTRIBUTE: &str = "client_attrs.";
 
 impl Placeholders<'_> {
     /// Replaces `${clientid}`, `${username}`, `${host}`, `${port}` and `${client_attrs.<name>}`.
-    pub(crate) fn fill(&self, template: &str) -> String {
+    #[must_use]
+    pub fn fill(&self, template: &str) -> String {
         let mut text = String::with_capacity(template.len());
         let mut rest = template;
         // A single pass, so that placeholders inside values are not expanded.

@@ -14,27 +14,28 @@ mod topics;
 
 use std::sync::Arc;
 
+use shard_session::KeepAlive;
 use store_model::limits::PENDING_READS_MAX;
 use store_model::{Answer, DelayedKey, Operation, Read};
 use wire_message::{FilterTarget, Instant};
-use wire_mqtt::{ReasonCode, UserProperties};
+use wire_mqtt::ReasonCode;
 
 use crate::access::NEVER_AUTHORIZED;
 use crate::clients::Clients;
 use crate::engine::Engine;
 use crate::engine::cluster::is_placeholder;
 use crate::engine::publish::Delayed;
-use crate::engine::subscribe::{Requested, RetainedStore};
+use crate::engine::subscribe::RetainedStore;
 use crate::interface::{
-    AdminQuery, AdminReply, AdminSubscription, ControlRequestId, DelayedId, GapReport, KnownGroups,
-    ListPage, Outputs, PageRequest,
+    AdminQuery, AdminReply, ControlRequestId, DelayedId, GapReport, KnownGroups, ListPage, Outputs,
+    PageRequest,
 };
 use crate::limits::KNOWN_GROUPS_MAX;
 use crate::limits::{ADMIN_ROWS_MAX, ADMIN_WORK_MAX};
 use crate::metrics::Discard;
 use crate::persistence::Reader;
 use crate::routing::Router;
-use crate::settings::{RewriteAction, ShardInfo};
+use crate::settings::ShardInfo;
 
 /// A page of a list that is being collected.
 struct PageBuilder<T> {
@@ -122,6 +123,10 @@ impl Engine {
             AdminQuery::Activity(query) => {
                 AdminReply::Activity(self.clients.list_activity(&query, self.info.clock))
             }
+            AdminQuery::Branches(query) => handler.count_branches(&query, now),
+            AdminQuery::CopyRetained(all) => return self.copy_retained(request_id, &all, now, out),
+            AdminQuery::CopySession(copy) => return self.copy_session(request_id, &copy, now, out),
+            AdminQuery::KeepAlive(client, seconds) => self.set_keep_alive(&client, seconds, now),
             AdminQuery::Cancel(id) => return self.cancel_delayed(request_id, id, out),
             AdminQuery::Clients(request) => AdminReply::Clients(handler.list_clients(&request)),
             AdminQuery::Delayed(after) => AdminReply::Delayed(handler.list_delayed(after)),
@@ -132,9 +137,7 @@ impl Engine {
                     .recent_refusals(client.as_deref(), self.info.clock),
             ),
             AdminQuery::End(client) => AdminReply::Done(self.end_client(&client, now, out)),
-            AdminQuery::DeleteRetained(topic) => {
-                AdminReply::Done(self.delete_retained(&topic, now))
-            }
+            AdminQuery::DeleteRetained(it) => AdminReply::Done(self.delete_retained(&it, now)),
             AdminQuery::ClearAclCache(client) => {
                 AdminReply::Done(self.clear_acl_cache(client.as_deref(), now, out))
             }
@@ -149,9 +152,7 @@ impl Engine {
                 return self.import(request_id, partition, &chunk, now, out);
             }
             AdminQuery::Messages(request) => AdminReply::Messages(handler.list_messages(&request)),
-            AdminQuery::Publish(requests) => {
-                return self.publish_requests(request_id, &requests, now);
-            }
+            AdminQuery::Publish(all) => return self.publish_requests(request_id, &all, now, out),
             AdminQuery::ReadStore(read) => return self.start_admin_read(request_id, read),
             AdminQuery::Retained(query) => AdminReply::Retained(handler.list_retained(query, now)),
             AdminQuery::Slow(request) => AdminReply::Slow(handler.list_slow(&request, now)),
@@ -162,15 +163,13 @@ impl Engine {
                 AdminReply::StreamMismatches(self.clients.streams.leaders.mismatches())
             }
             AdminQuery::TopicCounts => AdminReply::TopicCounts(self.trace_handler().topic_counts()),
-            AdminQuery::Subscribe(request) => {
-                AdminReply::Subscribed(self.subscribe_client(&request, now, out))
-            }
+            AdminQuery::Subscribe(it) => return self.subscribe_client(request_id, &it, now, out),
             AdminQuery::Subscriptions(request) => {
                 AdminReply::Subscriptions(handler.list_subscriptions(&request))
             }
             AdminQuery::Topics(request) => AdminReply::Topics(handler.list_topics(&request)),
-            AdminQuery::Unsubscribe(client, filter) => {
-                AdminReply::Subscribed(self.unsubscribe_client(&client, &filter, out))
+            AdminQuery::Unsubscribe(client, filter, record) => {
+                return self.unsubscribe_client(request_id, &client, &filter, record, out);
             }
             AdminQuery::RemoteInterest(text) => {
                 AdminReply::RemoteInterest(handler.remote_interest(&text))
@@ -253,34 +252,22 @@ impl Engine {
         None
     }
 
-    /// Subscribes a client. Returns the SUBACK reason code, or `None` if it is not connected.
-    fn subscribe_client(
-        &mut self,
-        request: &AdminSubscription,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> Option<ReasonCode> {
-        let requested = &Requested {
-            text: &request.filter,
-            subscription: request.subscription,
+    /// Changes how long a connected client may be silent, counted from now.
+    fn set_keep_alive(&mut self, client: &str, interval_s: u16, now: Instant) -> AdminReply {
+        let clients = &mut self.clients;
+        let Some(key) = clients
+            .find(client)
+            .and_then(|it| clients.connection_of(it))
+        else {
+            return AdminReply::Done(false);
         };
-        let key = self.clients.find(&request.client)?;
-        let connection = self.clients.sessions.get(key)?.connection?;
-        Some(self.subscribe_for_operator(connection, key, requested, now, out))
-    }
-
-    /// Unsubscribes a client. Returns the UNSUBACK reason code, or `None` if it has no session.
-    fn unsubscribe_client(
-        &mut self,
-        client: &str,
-        filter: &str,
-        out: &mut Outputs,
-    ) -> Option<ReasonCode> {
-        let key = self.clients.find(client)?;
-        let named = self.clients.name(key, filter, RewriteAction::Subscribe);
-        Some(match FilterTarget::parse(&named) {
-            Err(_) => ReasonCode::TopicFilterInvalid,
-            Ok(target) => self.unsubscribe(key, target, UserProperties::default(), out),
-        })
+        let keep_alive = KeepAlive::new(interval_s, clients.mqtt_at(key).keep_alive_percent, now);
+        if let Some(connection) = clients.connections.get_mut(key) {
+            connection.keep_alive = keep_alive;
+        }
+        if let Some(due) = keep_alive.due(now) {
+            clients.arm_connection(key, due);
+        }
+        AdminReply::Done(true)
     }
 }

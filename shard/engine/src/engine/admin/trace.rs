@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use store_model::WallClock;
 use wire_message::{Instant, TopicFilter};
-use wire_mqtt::{Frame, Version, frame};
+use wire_mqtt::{Frame, Version, frame_lenient};
 
 use self::topics::MountedClient;
 use crate::clients::Clients;
@@ -111,7 +111,7 @@ impl Tracer {
         // After a handover, the receiving shard traces the packet.
         if received.next == Next::Gone
             && !out.actions.iter().any(is_handover)
-            && let Ok(Frame::Whole { size }) = frame(rest, u32::MAX)
+            && let Ok(Frame::Whole { size }) = frame_lenient(rest, u32::MAX)
         {
             packets.extend_from_slice(&rest[..size as usize]);
         }

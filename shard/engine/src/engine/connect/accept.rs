@@ -92,7 +92,7 @@ impl Engine {
             connection.clean_start = negotiated.clean_start;
         }
         if session_present {
-            self.clients.counters.session_resumed += 1;
+            self.clients.count_resumed(session);
             self.revoke_on_resume(session, &denied, out);
             self.set_group_presence(session, true, out);
             self.clients.signal(session, Signal::Resumed);
@@ -136,6 +136,7 @@ impl Engine {
                 .send_disconnect(connection, ReasonCode::SessionTakenOver, None, out);
             out.close(connection);
             let how = if clean_start {
+                self.clients.set_emqx_reason(connection, "discarded");
                 Detach::Lost
             } else {
                 Detach::TakenOver
@@ -191,6 +192,7 @@ impl Engine {
             },
             zone: Zone::default(),
             never_loaded: false,
+            is_imported: false,
         })
     }
 

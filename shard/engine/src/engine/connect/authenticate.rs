@@ -54,16 +54,10 @@ impl AuthHandler<'_> {
             let why = (DenyReason::Flapping, ReasonCode::Banned);
             return Some(Err(self.deny_connect(key, connect, anonymous, why, out)));
         }
-        let mut granted =
-            match self.authenticate_client(key, connect, client, transport_info, out)? {
-                Ok(granted) => granted,
-                Err(reason) => {
-                    self.clients.counters.authentication_failure += 1;
-                    self.clients
-                        .raise_authentication(key, (client.as_str(), name), Err(reason));
-                    return Some(Err(reason));
-                }
-            };
+        let mut granted = match self.grant(key, connect, client, transport_info, out)? {
+            Ok(granted) => granted,
+            Err(reason) => return Some(Err(reason)),
+        };
         let in_tenant = match self.id_in_tenant(key, connect, (client, &granted), out) {
             Ok(in_tenant) => in_tenant,
             Err(reason) => return Some(Err(reason)),
@@ -85,7 +79,7 @@ impl AuthHandler<'_> {
             .authorize_will(key, connect, client, &granted, out)
         {
             Authorization::Deferred => None,
-            Authorization::Known(verdicts) if verdicts.iter().all(Result::is_ok) => {
+            decided if decided.allows_all() || self.clients.withhold_will(key) => {
                 if let Some(in_tenant) = in_tenant {
                     granted.set_own_id(client);
                     *id = in_tenant;
@@ -96,6 +90,31 @@ impl AuthHandler<'_> {
                 Some(Err(ReasonCode::NotAuthorized))
             }
         }
+    }
+
+    /// Authenticates a client and loads its stored ACL rules. Returns `None` while waiting for the control plane.
+    #[inline]
+    fn grant(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        client: &ClientId,
+        transport_info: Option<&TransportInfo>,
+        out: &mut Outputs,
+    ) -> Option<Result<Granted, ReasonCode>> {
+        let verdict = self.authenticate_client(key, connect, client, transport_info, out)?;
+        let clients = &mut *self.clients;
+        Some(match verdict {
+            Ok(mut granted) if clients.authorizer.has_stored_rules() => clients
+                .load_stored_rules(key, connect, client, &mut granted, out)?
+                .map(|()| granted),
+            Ok(granted) => Ok(granted),
+            Err(reason) => {
+                clients.counters.authentication_failure += 1;
+                clients.raise_authentication(key, (client.as_str(), connect.username), Err(reason));
+                Err(reason)
+            }
+        })
     }
 
     /// The ID of an authenticated client's session, if it belongs to an isolated tenant.

@@ -54,6 +54,8 @@ impl Engine {
                 self.replicated_wills().withdraw(session_key);
             }
             self.clients.discard_will(session_key);
+        } else {
+            self.clients.set_emqx_reason_code(key, disconnect.reason);
         }
         out.actions.push(Output::Close {
             connection: key,
@@ -106,6 +108,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         self.clients.send_disconnect(key, reason, why, out);
+        self.clients.set_emqx_reason_code(key, reason);
         out.close(key);
         self.forget_connection(key, Detach::Lost, event_reason(reason), now, out);
         Step::Gone
@@ -244,6 +247,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
+        self.broadcast_handler().catch_up(key, out);
         self.clients.signal(key, Signal::Terminated);
         self.publish_will(key, now);
         self.set_group_presence(key, false, out);

@@ -163,7 +163,8 @@ impl Engine {
         let Some(bytes) = bytes else {
             return self.close(key, now, out);
         };
-        let Ok(Packet::Connect(connect)) = Packet::decode(&bytes, Version::V5, Side::Server) else {
+        let decoded = Packet::decode_lenient(&bytes, Version::V5, Side::Server);
+        let Ok(Packet::Connect(connect)) = decoded else {
             unreachable!("the saved CONNECT is valid");
         };
         let method = connect.properties.authentication_method;

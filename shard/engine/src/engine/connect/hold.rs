@@ -3,7 +3,7 @@
 use wire_mqtt::{Auth, AuthProperties, Packet, ReasonCode};
 
 use super::authenticate::AuthHandler;
-use crate::access::Granted;
+use crate::access::{Granted, set_stored_rules};
 use crate::engine::receive::Step;
 use crate::interface::Outputs;
 use crate::key::ConnectionKey;
@@ -15,7 +15,14 @@ impl AuthHandler<'_> {
 
     /// Keeps the result of the authentication, and reports it.
     #[cold]
-    pub(crate) fn hold(&mut self, key: ConnectionKey, granted: Granted, out: &mut Outputs) -> Step {
+    pub(crate) fn hold(
+        &mut self,
+        key: ConnectionKey,
+        mut granted: Granted,
+        out: &mut Outputs,
+    ) -> Step {
+        // They may be deleted before the CONNECT continues.
+        set_stored_rules(&mut granted.full, None);
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection
                 .pending_mut()

@@ -139,6 +139,29 @@ impl Engine {
         }
     }
 
+    /// The first connection whose key has at least this index, with its listener.
+    #[must_use]
+    pub fn connection_from(&self, index: u32) -> Option<(ConnectionKey, ListenerId)> {
+        let key = self.clients.connections.key_from(index)?;
+        Some((key, self.clients.connections.get(key)?.listener))
+    }
+
+    /// Ends a connection whose certificate has been revoked. Stale keys are ignored.
+    pub fn disconnect_revoked(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+        self.clients.now = now;
+        let Some(connection) = self.clients.connections.get(key) else {
+            return;
+        };
+        if connection.session.is_some() {
+            let why = Some("the certificate has been revoked");
+            self.disconnect_because(key, ReasonCode::NotAuthorized, why, now, out);
+        } else {
+            // A DISCONNECT could precede the CONNACK, or interrupt a packet from another node.
+            out.close(key);
+            self.connection_lost(key, now, out);
+        }
+    }
+
     /// Handles a change of the peer address, and rechecks the session: bans and ACL rules may
     /// depend on it.
     // Not inlined, because it is large and rarely called.

@@ -80,6 +80,10 @@ impl WillHandler<'_> {
     ) {
         let clients = &mut *self.clients;
         let effective = connect.will.as_ref().and_then(|will| {
+            let connection = clients.connection_of(key);
+            if connection.is_some_and(|it| clients.is_will_withheld(it)) {
+                return None;
+            }
             let effective = clients.effective_topic(key, will.topic, RewriteAction::Publish);
             let report = |reason: &_| clients.deny_will(|it| it.principal(key), will, *reason, out);
             effective.inspect_err(report).ok()

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::interface::{AdminReply, ControlRequestId};
+use wire_message::{Expiry, Instant, MessageRef, PublisherId};
+
+use crate::clients::Clients;
+use crate::interface::{AdminReply, ControlRequestId, PublishRequest};
 use crate::persistence::Watermarks;
 
 /// The requests whose messages are not all routed. Bounded by the internal publishes.
@@ -16,15 +19,51 @@ struct ApiRequest {
     reply: AdminReply,
 }
 
+impl Clients {
+    /// The message of a request, as the broker's own.
+    pub(crate) fn message_of<'a>(
+        &mut self,
+        request: &'a PublishRequest,
+        now: Instant,
+    ) -> MessageRef<'a> {
+        let cap = self.settings.mqtt.message_expiry_max_s;
+        MessageRef {
+            topic: request.topic.as_ref(),
+            payload: &request.payload,
+            properties: &request.properties,
+            qos: request.qos,
+            retain: request.retain,
+            expiry: Expiry::after(request.expiry_s.into_iter().chain(cap).min(), now),
+            received_at: self.rules.stamp(now),
+            publisher: PublisherId::BROKER,
+        }
+    }
+}
+
 impl ApiRequests {
-    /// Holds `reply` back until `unrouted` messages are routed.
-    pub(super) fn insert(&mut self, id: ControlRequestId, unrouted: usize, reply: AdminReply) {
-        let request = ApiRequest {
-            unrouted,
-            waits: Watermarks::NONE,
-            reply,
-        };
-        self.0.insert(id, request);
+    /// Holds `reply` back until `unrouted` messages are routed, and `waits` is durable.
+    pub(super) fn insert(
+        &mut self,
+        id: ControlRequestId,
+        unrouted: usize,
+        waits: Watermarks,
+        reply: AdminReply,
+    ) {
+        self.0.insert(
+            id,
+            ApiRequest {
+                unrouted,
+                waits,
+                reply,
+            },
+        );
+    }
+
+    /// Records that a message had no subscriber, if the reply lists those.
+    pub(super) fn note_unmatched(&mut self, id: ControlRequestId, index: usize) {
+        if let Some(AdminReply::Unmatched(all)) = self.0.get_mut(&id).map(|it| &mut it.reply) {
+            all.push(index);
+        }
     }
 
     /// Counts a routed message. After the last one, returns the reply and what must be durable before it is sent.

@@ -25,8 +25,8 @@ pub(crate) struct Job {
 /// The requester of a job.
 #[derive(Debug)]
 pub(super) enum Requester {
-    /// A request of the REST API.
-    Api(ControlRequestId),
+    /// A request of the REST API, and the index of its message.
+    Api(ControlRequestId, usize),
     Client(ConnectionKey, Ack),
     Control(ControlRequestId),
     Events,
@@ -55,10 +55,11 @@ impl Job {
     }
 
     /// The job of a message from the REST API.
-    pub(super) fn api(id: ControlRequestId) -> Self {
+    pub(super) fn api(id: ControlRequestId, index: usize) -> Self {
+        let requester = Requester::Api(id, index);
         Self {
             is_at_input: true,
-            ..Self::new(RuleEffects::default(), Watermarks::NONE, Requester::Api(id))
+            ..Self::new(RuleEffects::default(), Watermarks::NONE, requester)
         }
     }
 
@@ -71,7 +72,7 @@ impl Job {
     pub(crate) fn is_urgent(&self) -> bool {
         match self.requester {
             Requester::Client(_, ack) => ack.qos != Qos::AtMostOnce,
-            Requester::Api(_) | Requester::Control(_) => true,
+            Requester::Api(..) | Requester::Control(_) => true,
             Requester::Events | Requester::Internal(_) => false,
         }
     }

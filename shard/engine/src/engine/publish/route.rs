@@ -282,6 +282,10 @@ impl Engine {
         let DeliveryMode { plain, stored } = mode;
         let dedup_tag = envelope.dedup.take();
         if let Some(dedup_tag) = &dedup_tag {
+            if !picked.is_empty() && !self.broadcasts.is_empty() {
+                // The members catch up inside this transaction, so it gets a whole batch.
+                self.clients.store.journal_mut().close_batch();
+            }
             self.clients.begin_skipping(&dedup_tag.earlier_records);
         }
         if plain {

@@ -199,6 +199,11 @@ impl Engine {
             *job
         } else {
             let requester = job.map_or(Requester::Internal(after), |it| it.requester);
+            if let Requester::Api(id, index) = requester
+                && !any
+            {
+                self.internal.api.note_unmatched(id, index);
+            }
             let mut job = Job::new(RuleEffects::default(), waits, requester);
             self.clients.add_certificate(message, &mut job.effects);
             let is_system = message.topic.as_str().starts_with("$SYS/");
@@ -364,7 +369,7 @@ impl Engine {
 
     fn finish_job(&mut self, job: Job, out: &mut Outputs) {
         match job.requester {
-            Requester::Api(id) => self.finish_api_message(id, &job.waits, out),
+            Requester::Api(id, _) => self.finish_api_message(id, &job.waits, out),
             Requester::Client(key, ack) => {
                 self.send_acknowledgement(key, ack, job.waits, out);
                 self.clients.resume_consumed(key, Wait::Rules, out);

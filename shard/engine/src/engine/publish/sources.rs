@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shard_session::Will;
 use store_model::{Number, StoredDelayed};
-use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{Expiry, Instant, MessageRef, Qos, TopicRef};
 
 use super::delayed::{DelayError, DelayedMessage};
 use super::job::Job;
@@ -164,24 +164,31 @@ impl Engine {
         id: ControlRequestId,
         requests: &[PublishRequest],
         now: Instant,
+        out: &mut Outputs,
     ) -> Option<AdminReply> {
-        let cap = self.clients.settings.mqtt.message_expiry_max_s;
-        let (mut reply, mut unrouted) = (AdminReply::Published(requests.len()), 0);
+        let lists_unmatched = self.clients.settings.emqx_compatibility;
+        let mut reply = if lists_unmatched {
+            AdminReply::Unmatched(Vec::new())
+        } else {
+            AdminReply::Published(requests.len())
+        };
+        let (mut unrouted, mut waits) = (0, Watermarks::NONE);
         for (taken, request) in requests.iter().enumerate() {
             if !self.internal.has_room() {
                 reply = AdminReply::Published(taken);
                 break;
             }
-            let message = MessageRef {
-                topic: request.topic.as_ref(),
-                payload: &request.payload,
-                properties: &request.properties,
-                qos: request.qos,
-                retain: request.retain,
-                expiry: Expiry::after(request.expiry_s.into_iter().chain(cap).min(), now),
-                received_at: self.clients.rules.stamp(now),
-                publisher: PublisherId::BROKER,
-            };
+            let message = self.clients.message_of(request, now);
+            if self.is_delayed_topic(message.topic) {
+                if !self.clients.store.journal().holds_publishers()
+                    && let Ok(stored) = self.delay(&message, (None, None), now, out)
+                {
+                    waits.join(&stored);
+                    continue;
+                }
+                reply = AdminReply::DelayRefused(taken);
+                break;
+            }
             if let Some(buffer) = self.refusing_buffer(&message, None, now) {
                 self.clients.counters.messages_dropped += 1;
                 reply = AdminReply::BufferFull(taken, (*buffer).into());
@@ -196,15 +203,19 @@ impl Engine {
                 break;
             }
             let key = self.internal.push(message.to_message().into(), Vec::new());
-            if request.qos != Qos::AtMostOnce {
-                self.internal.set_job(key, Job::api(id));
+            if request.qos != Qos::AtMostOnce || lists_unmatched {
+                self.internal.set_job(key, Job::api(id, taken));
                 unrouted += 1;
             }
         }
         if unrouted == 0 {
-            return Some(reply);
+            if waits == Watermarks::NONE {
+                return Some(reply);
+            }
+            self.clients.reply_when_durable(id, reply, waits, out);
+        } else {
+            self.internal.api.insert(id, unrouted, waits, reply);
         }
-        self.internal.api.insert(id, unrouted, reply);
         None
     }
 

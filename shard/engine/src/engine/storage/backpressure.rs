@@ -100,13 +100,16 @@ impl Clients {
         let is_stored = connection
             .session
             .is_some_and(|session| self.stored(session).is_some());
-        if !is_stored {
-            self.send(key, packet, out);
-            return;
-        }
+        let has_zero_id = connection.pending.as_ref().is_some_and(|it| it.has_zero_id);
         let start = out.bytes.len();
         let (version, limit) = (connection.version, connection.packet_bytes_max);
         if packet.encode_within(version, limit, &mut out.bytes).is_ok() {
+            if has_zero_id {
+                self.restore_zero_id(key, &mut out.bytes[start..]);
+            }
+            if !is_stored {
+                return self.sent(key, QueuedPacket::Bytes, start, out);
+            }
             let written = self.waits_written();
             let waits = self.if_strict(key, written);
             let ack = QueuedPacket::SubscriptionAck(index(out.bytes.len() - start));

@@ -89,10 +89,10 @@ impl Engine {
         match event {
             Event::Answer(id, answer) => self.handle_read(id, answer, now, out),
             Event::Durable { through } => {
-                let was_congested = self.clients.store.journal().is_congested();
-                self.clients.store.durable(through);
-                let here = self.info.shard;
-                self.handle_durable(here, through.0, now, out);
+                let was_congested = self.clients.store.journal().holds(false);
+                let reached = self.clients.store.durable(through);
+                self.has_long_work |= !self.broadcasts.is_empty();
+                self.handle_durable(self.info.shard, reached.0, now, out);
                 if was_congested {
                     self.resume_store_waiters(out);
                 }
@@ -105,6 +105,7 @@ impl Engine {
             }
             Event::State(state) => {
                 self.clients.store.journal_mut().set_state(state);
+                self.has_long_work |= !self.broadcasts.is_empty();
                 match state {
                     StoreState::Failed => self.stored_publisher().release_after_store_failure(),
                     StoreState::Full => {}

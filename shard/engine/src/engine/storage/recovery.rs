@@ -105,7 +105,7 @@ impl Engine {
     }
 
     /// Creates an offline session from its record, and returns the updates for its filters' owners.
-    fn insert_restored_session(
+    pub(crate) fn insert_restored_session(
         &mut self,
         stored: &StoredSession,
         record: &ClientSession,
@@ -131,11 +131,13 @@ impl Engine {
             mark: Mark::Persistent,
             zone: self.clients.listeners.zone_named(&record.zone),
             never_loaded: true,
+            is_imported: record.is_imported(),
         };
         if let Some(will) = will_of(stored) {
             session.set_will(will);
         }
         let key = self.clients.insert(session);
+        self.broadcasts.note_sessions(self.clients.sessions.len());
         let mut others = Vec::new();
         for subscription in &stored.subscriptions {
             self.restore_subscription(key, subscription, &mut others);
@@ -207,7 +209,7 @@ impl Engine {
         if let Some(group) = subscribed.id.group() {
             self.backlog_handler().hold(key, group);
         }
-        let interested = Interested::new(target, mark, Presence::Offline);
+        let interested = Interested::new(target, mark, Presence::Offline, self.clients.stored(key));
         for owner in self.interest_handler().owners_of(&interested) {
             if owner == self.info.shard {
                 self.interest_handler().add_interest(&interested, owner);

@@ -131,7 +131,7 @@ impl Engine {
                 session,
                 filter: old.as_str().into(),
             });
-            self.unsubscribe_stream(index, &old, out);
+            self.unsubscribe_stream(index, session, &old, out);
         }
         self.clients.store.push(put_filter(session, filter?));
         let interested = self.subscribe_stream(index, filter?.clone())?;
@@ -164,26 +164,32 @@ impl Engine {
     }
 
     fn subscribe_stream(&mut self, index: SessionIndex, filter: TopicFilter) -> Option<Interested> {
-        let filter = self
-            .clients
-            .streams
-            .leaders
-            .at(index)?
-            .filter
-            .insert(filter);
+        let leader = self.clients.streams.leaders.at(index)?;
+        let (session, filter) = (Some(leader.log.number), leader.filter.insert(filter));
         let target = FilterTarget::Plain(TopicFilter::as_ref(filter));
         self.router
             .index_mut()
             .subscribe(target, index, subscription());
-        Some(Interested::new(target, Mark::Persistent, Presence::Offline))
+        Some(Interested::new(
+            target,
+            Mark::Persistent,
+            Presence::Offline,
+            session,
+        ))
     }
 
-    fn unsubscribe_stream(&mut self, index: SessionIndex, filter: &TopicFilter, out: &mut Outputs) {
+    fn unsubscribe_stream(
+        &mut self,
+        index: SessionIndex,
+        session: Number,
+        filter: &TopicFilter,
+        out: &mut Outputs,
+    ) {
         let target = FilterTarget::Plain(filter.as_ref());
         if let Some(id) = self.router.index().find(target) {
             self.router.index_mut().unsubscribe(id, index);
             self.interest_handler().withdraw(
-                &Interested::new(target, Mark::Persistent, Presence::Offline),
+                &Interested::new(target, Mark::Persistent, Presence::Offline, Some(session)),
                 out,
             );
         }
@@ -192,14 +198,10 @@ impl Engine {
     pub(crate) fn unload_stream(&mut self, index: SessionIndex, out: &mut Outputs) {
         let leaders = &mut self.clients.streams.leaders;
         leaders.count_discards(index, &mut self.clients.counters);
-        if let Some(filter) = self
-            .clients
-            .streams
-            .leaders
-            .remove(index)
-            .and_then(|it| it.filter)
+        if let Some(leader) = leaders.remove(index)
+            && let Some(filter) = leader.filter
         {
-            self.unsubscribe_stream(index, &filter, out);
+            self.unsubscribe_stream(index, leader.log.number, &filter, out);
         }
     }
 

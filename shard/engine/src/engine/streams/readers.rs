@@ -187,8 +187,12 @@ impl Engine {
                 } else {
                     Presence::Offline
                 };
-                (self.clients.streams.readers.contains((key, id)) != has_source)
-                    .then(|| (key, Interested::new(target, mark, presence)))
+                (self.clients.streams.readers.contains((key, id)) != has_source).then(|| {
+                    (
+                        key,
+                        Interested::new(target, mark, presence, self.clients.stored(key)),
+                    )
+                })
             });
             for (key, interested) in changed.collect::<Vec<_>>() {
                 if self.remove_reader(key, id) {

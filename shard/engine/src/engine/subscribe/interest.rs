@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use shard_topics::{FilterKey, Holder, Mark, Presence, SessionIndex, filter_key};
+use shard_topics::{FilterKey, Holder, Interest, Mark, Presence, SessionIndex, filter_key};
+use store_model::Number;
 use wire_message::{FilterTarget, ShardId, ShareGroup, TopicFilter};
 
 use crate::engine::cluster::Cluster;
@@ -22,8 +23,13 @@ pub(crate) enum Owners {
 }
 
 impl Interested {
-    /// The interest that a subscription registers with the owners of its filter.
-    pub(crate) fn new(target: FilterTarget<'_>, mark: Mark, presence: Presence) -> Self {
+    /// The interest that a subscription registers with the owners of its filter. `session` is its number, if it is stored.
+    pub(crate) fn new(
+        target: FilterTarget<'_>,
+        mark: Mark,
+        presence: Presence,
+        session: Option<Number>,
+    ) -> Self {
         let options = match target {
             FilterTarget::Shared(group, _) => {
                 InterestOptions::Member(group.as_str().into(), presence, mark)
@@ -33,7 +39,24 @@ impl Interested {
         Self {
             filter: target.filter().to_owned(),
             options,
+            partition: session.and_then(Number::partition),
         }
+    }
+
+    /// Registers the filter as a non-shared subscription.
+    fn add_plain(&self, interest: &mut Interest, shard: ShardId, mark: Mark) {
+        interest.add(self.filter.as_ref(), shard, mark);
+        if let Some(partition) = self.partition {
+            interest.mark_partition(true, self.filter.as_ref(), shard, partition);
+        }
+    }
+
+    /// The opposite of [`Self::add_plain`].
+    pub(crate) fn remove_plain(&self, interest: &mut Interest, shard: ShardId, mark: Mark) {
+        if let Some(partition) = self.partition {
+            interest.mark_partition(false, self.filter.as_ref(), shard, partition);
+        }
+        interest.remove(self.filter.as_ref(), shard, mark);
     }
 }
 
@@ -123,9 +146,7 @@ impl InterestHandler<'_> {
             InterestOptions::Member(group, presence, mark) => {
                 interest.join(share_group(group), filter, shard, *presence, *mark);
             }
-            InterestOptions::Plain(mark) => {
-                interest.add(filter, shard, *mark);
-            }
+            InterestOptions::Plain(mark) => interested.add_plain(interest, shard, *mark),
         }
     }
 
@@ -138,14 +159,12 @@ impl InterestHandler<'_> {
             InterestOptions::Member(group, presence, mark) => {
                 if is_kept {
                     // The member itself must not be picked any more.
-                    interest.add(filter, shard, Mark::Persistent);
+                    interested.add_plain(interest, shard, Mark::Persistent);
                 }
                 interest.leave(share_group(group), filter, shard, *presence, *mark);
             }
             InterestOptions::Plain(_) if is_kept => {}
-            InterestOptions::Plain(mark) => {
-                interest.remove(filter, shard, *mark);
-            }
+            InterestOptions::Plain(mark) => interested.remove_plain(interest, shard, *mark),
         }
     }
 

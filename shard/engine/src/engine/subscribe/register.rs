@@ -91,13 +91,8 @@ impl Engine {
             return;
         }
         let (mark, online) = (session.mark, session.connection.is_some());
-        // [v5 3.3.1-9], [v5 3.3.1-10], [v5 3.3.1-11]; never for shared ones, section 4.8.2.
-        let wants_retained = !matches!(target, FilterTarget::Shared(..))
-            && match subscription.retain_handling {
-                RetainHandling::Always => true,
-                RetainHandling::IfNew => !known,
-                RetainHandling::Never => false,
-            };
+        let wants_retained = wants_retained(target, subscription.retain_handling, known)
+            && !matches!(progress.reply, Reply::Copy(..));
         self.clients.store.journal_mut().begin();
         let owes = wants_retained && is_session_state(&subscription);
         self.clients
@@ -117,7 +112,12 @@ impl Engine {
             if let Some(group) = subscribed.id.group().filter(|_| !online) {
                 filters.group_mut(group).set_online(index, false);
             }
-            let interested = Interested::new(target, mark, super::presence(online));
+            let interested = Interested::new(
+                target,
+                mark,
+                super::presence(online),
+                self.clients.stored(session_key),
+            );
             self.announce_item((key, position), subscribed.id, &interested, out);
             self.count_subscription(target, subscribed.id, out);
         }
@@ -244,7 +244,12 @@ impl Engine {
         let Some(progress) = self.subscribing.remove(key) else {
             return;
         };
-        self.acknowledge_subscribe(&progress, out);
+        match progress.reply {
+            Reply::Copy(id, _) => return self.answer_operator(id, &progress, out),
+            Reply::Operator(id) => self.answer_operator(id, &progress, out),
+            Reply::Suback(_) => self.acknowledge_subscribe(&progress, out),
+            Reply::Connack | Reply::None => {}
+        }
         let rules = &mut self.clients.rules;
         let properties = rules.take_subscribe_properties(progress.session);
         let properties: Vec<_> = properties
@@ -254,23 +259,23 @@ impl Engine {
         for item in &progress.items {
             self.after_subscribing(progress.session, item, &properties);
         }
-        let connection = progress.connection;
-        match progress.reply {
-            Reply::Suback(_) => self
-                .clients
-                .resume_consumed(connection, Wait::Subscribed, out),
-            Reply::Connack => self.release_connack(connection, now, out),
-            Reply::None => self.clients.resume(connection, Wait::Subscribed, out),
+        match progress.connection.map(|it| (it, progress.reply)) {
+            Some((key, Reply::Suback(_))) => {
+                self.clients.resume_consumed(key, Wait::Subscribed, out);
+            }
+            Some((key, Reply::Connack)) => self.release_connack(key, now, out),
+            Some((key, _)) => self.clients.resume(key, Wait::Subscribed, out),
+            None => {}
         }
         self.pump(progress.session, now, out);
     }
 
     /// Sends SUBACK, \[v5 3.8.4-1\], \[v5 3.8.4-2\], \[v5 3.8.4-5\], \[v5 3.8.4-6\].
     fn acknowledge_subscribe(&mut self, progress: &Progress, out: &mut Outputs) {
-        let Reply::Suback(packet_id) = progress.reply else {
+        let (Reply::Suback(packet_id), Some(key)) = (progress.reply, progress.connection) else {
             return;
         };
-        let connection = self.clients.connections.get(progress.connection);
+        let connection = self.clients.connections.get(key);
         if connection.is_none_or(|connection| connection.session != Some(progress.session)) {
             return;
         }
@@ -283,7 +288,7 @@ impl Engine {
         };
         self.clients.counters.packets_suback_sent += 1;
         self.clients
-            .send_when_durable(progress.connection, &Packet::Suback(suback), out);
+            .send_when_durable(key, &Packet::Suback(suback), out);
     }
 
     fn after_subscribing(&mut self, session: SessionKey, item: &Item, properties: &[(&str, &str)]) {
@@ -356,7 +361,7 @@ impl Engine {
         let before = core::mem::replace(&mut state.mark, Mark::Persistent);
         let ids = state.subscriptions.as_slice().to_vec();
         let key = self.subscribing.insert(Progress {
-            connection,
+            connection: Some(connection),
             session,
             reply: Reply::None,
             items: Vec::new(),
@@ -369,14 +374,15 @@ impl Engine {
             self.record_handler()
                 .store_subscription(session, number, id);
             self.record_handler().rewrite_position(session, id);
+            let is_announced = before == Mark::Persistent && number.partition().is_none();
             // The reader of a stream or queue has announced no interest.
-            if before == Mark::Persistent || self.clients.streams.readers.contains((session, id)) {
+            if is_announced || self.clients.streams.readers.contains((session, id)) {
                 continue;
             }
             let target = self.router.index().target(id);
             let presence = super::presence(self.router.is_online_member(id, session));
-            let [old, new] =
-                [before, Mark::Persistent].map(|mark| Interested::new(target, mark, presence));
+            let old = Interested::new(target, before, presence, None);
+            let new = Interested::new(target, Mark::Persistent, presence, Some(number));
             let awaited = self
                 .interest_handler()
                 .announce(&new, Request::Interest(key), out);
@@ -412,4 +418,19 @@ impl Clients {
         let is_full = has.wildcards() >= mqtt.wildcard_subscriptions_max;
         (is_full && counts_as_wildcard(target)).then_some(limit::SUBSCRIPTIONS_WILDCARD)
     }
+}
+
+/// Whether a subscription gets the retained messages. `is_known` if it replaces one.
+const fn wants_retained(
+    target: FilterTarget<'_>,
+    handling: RetainHandling,
+    is_known: bool,
+) -> bool {
+    // [v5 3.3.1-9], [v5 3.3.1-10], [v5 3.3.1-11]; never for shared ones, section 4.8.2.
+    !matches!(target, FilterTarget::Shared(..))
+        && match handling {
+            RetainHandling::Always => true,
+            RetainHandling::IfNew => !is_known,
+            RetainHandling::Never => false,
+        }
 }

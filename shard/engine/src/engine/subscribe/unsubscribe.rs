@@ -146,7 +146,7 @@ impl Engine {
         let presence = super::presence(self.router.is_online_member(id, key));
         let target = self.router.index().target(id);
         let is_wildcard = super::counts_as_wildcard(target);
-        let interested = Interested::new(target, mark, presence);
+        let interested = Interested::new(target, mark, presence, self.clients.stored(key));
         let removed = self.router.index_mut().unsubscribe(id, index)?;
         if is_wildcard && let Some(session) = self.clients.sessions.get_mut(key) {
             session.subscriptions.count_wildcard(-1);
@@ -180,7 +180,12 @@ impl Engine {
                 continue;
             }
             if has_changed {
-                let interested = Interested::new(self.router.index().target(id), mark, presence);
+                let interested = Interested::new(
+                    self.router.index().target(id),
+                    mark,
+                    presence,
+                    self.clients.stored(key),
+                );
                 self.interest_handler().send_presence(&interested, out);
             }
             if online {

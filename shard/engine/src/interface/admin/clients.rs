@@ -4,8 +4,8 @@ use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
 use shard_topics::Subscription;
-use store_model::UnixMillis;
-use wire_message::{ClientId, Qos};
+use store_model::{ClientSession, Number, UnixMillis};
+use wire_message::{ClientId, Qos, ShardId, TopicName};
 use wire_mqtt::Version;
 
 use crate::access::{ClientAttributes, TlsSuite};
@@ -77,6 +77,8 @@ pub struct ClientView {
     pub expiry_s: u32,
     /// Whether the session is persisted.
     pub is_stored: bool,
+    /// Whether it was copied from another broker, and no client has resumed it.
+    pub is_imported: bool,
     /// The number of subscriptions.
     pub subscriptions: usize,
     /// The subscription limit.
@@ -87,6 +89,8 @@ pub struct ClientView {
     pub inflight_max: u16,
     /// The number of queued messages.
     pub queued: u64,
+    /// Where its stored queue is, if `queued` and `inflight` may lack the entries from before a restart or failover.
+    pub unmeasured: Option<(ShardId, Number)>,
     /// The queue length limit.
     pub queued_max: u32,
     /// QoS 2 messages from the client whose PUBREL is awaited.
@@ -127,6 +131,8 @@ pub struct SubscriptionFilter {
     pub client: Option<Box<str>>,
     /// The filter as [`SubscriptionView::filter`] shows it.
     pub filter: Option<Box<str>>,
+    /// A topic that the filter must match.
+    pub topic: Option<TopicName>,
     /// The group of a shared subscription.
     pub group: Option<Box<str>>,
     /// The quality of service granted.
@@ -149,6 +155,8 @@ pub struct SubscriptionView {
 pub struct AdminSubscription {
     /// The client id.
     pub client: Box<str>,
+    /// The record of an offline session, whose user name and mount point are only on disk.
+    pub record: Option<Box<ClientSession>>,
     /// The filter as the client would send it.
     pub filter: Box<str>,
     /// The subscription options.

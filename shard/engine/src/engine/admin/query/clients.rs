@@ -132,11 +132,16 @@ impl QueryHandler<'_> {
             created_at: clock.at(session.created_at),
             expiry_s: session.expiry.interval_s(),
             is_stored: session.is_stored(),
+            is_imported: session.is_imported,
             subscriptions: session.subscriptions.len(),
             subscriptions_max: mqtt.subscriptions_max,
             inflight: session.outbound.len() + stored_inflight,
             inflight_max: mqtt.connect.inflight_max,
             queued: queued(session),
+            unmeasured: self
+                .clients
+                .awaits_measuring(session)
+                .then_some((self.info.shard, session.number)),
             queued_max: mqtt.queue.messages_max,
             awaiting_release: session.inbound.awaited(),
             awaiting_release_max: mqtt.inbound.awaited_max,

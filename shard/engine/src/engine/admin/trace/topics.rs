@@ -5,7 +5,7 @@
 use core::num::NonZeroU16;
 
 use wire_message::{Qos, TopicFilter, TopicName, TopicRef};
-use wire_mqtt::{Frame, Packet, PacketType, Side, frame};
+use wire_mqtt::{Frame, Packet, PacketType, Side, frame_lenient};
 
 use super::{TraceContext, TracedClient, Tracer};
 use crate::access::AclRequest;
@@ -51,7 +51,7 @@ impl Tracer {
             return;
         };
         let mut rest = packets;
-        while let Ok(Frame::Whole { size }) = frame(rest, u32::MAX) {
+        while let Ok(Frame::Whole { size }) = frame_lenient(rest, u32::MAX) {
             let (packet, more) = rest.split_at(size as usize);
             rest = more;
             let Some((topic, qos, retain)) = mounted.decode(clients, key, is_from_client, packet)
@@ -170,7 +170,8 @@ impl MountedClient {
         } else {
             Side::Client
         };
-        let Ok(Packet::Publish(publish)) = Packet::decode(packet, self.client.version, side) else {
+        let decoded = Packet::decode_lenient(packet, self.client.version, side);
+        let Ok(Packet::Publish(publish)) = decoded else {
             return None;
         };
         let topic = match publish.topic {
