@@ -13,9 +13,12 @@ mod record;
 pub(crate) mod rule;
 mod rule_set;
 mod syntax;
+mod trie;
 
-pub use self::bans::{BanFilter, BannedBy, Bans};
-pub use self::dynamic::{DynamicAcl, DynamicAclError, DynamicRule, RuleList, RuleScope};
+pub use self::bans::{BanFilter, BanIndex, BannedBy, Bans};
+pub use self::dynamic::{
+    ClientRules, DynamicAcl, DynamicRule, ListChange, ParsedRules, RuleList, RuleScope,
+};
 pub use self::import::{Translation, rules_of_emqx, rules_of_mosquitto};
 pub(crate) use self::names::last_line;
 pub use self::names::{Names, NamesError};

@@ -18,22 +18,23 @@ mod csv;
 mod policy;
 
 pub use acl::{
-    AclRule, Actions, BanFilter, BannedBy, Bans, Condition, DynamicAcl, DynamicAclError,
-    DynamicRule, Effect, Level, Names, NamesError, Pattern, PatternError, Placeholder, RuleError,
-    RuleList, RuleOrigin, RuleScope, RuleSet, Translation, parse_rules, rules_of_emqx,
-    rules_of_file, rules_of_mosquitto, with_pattern_guard,
+    AclRule, Actions, BanFilter, BanIndex, BannedBy, Bans, ClientRules, Condition, DynamicAcl,
+    DynamicRule, Effect, Level, ListChange, Names, NamesError, ParsedRules, Pattern, PatternError,
+    Placeholder, RuleError, RuleList, RuleOrigin, RuleScope, RuleSet, Translation, parse_rules,
+    rules_of_emqx, rules_of_file, rules_of_mosquitto, with_pattern_guard,
 };
 pub use authn::{
-    Attempt, AttributeRules, Authenticator, BackoffSettings, Chain, Check, Checks, Decider,
-    Expression, ExpressionError, Fingerprint, FingerprintKey, FormulaError, Link, LoginBackoff,
-    Passwords, Progress, Reservation, ScramServer, Step, TokenSettings, Tokens, UserSource,
+    Attempt, AttributeRules, Authenticator, BackoffSettings, Chain, Check, Checks, ClaimAttribute,
+    Decider, Expression, ExpressionError, Fingerprint, FingerprintKey, FormulaError, Link,
+    LoginBackoff, Passwords, Progress, Reservation, ScramServer, Step, TokenSettings, Tokens,
+    UserSource,
 };
 pub use backend::{
     Answer, Attributes, BackendId, BackendQuery, Breaker, Comparison, Dialect, HttpRequest,
     LdapFilter, LdapRequest, LdapSettings, LdapTemplate, Method, MongoRequest, MongoTemplate,
     OnTimeout, Purpose, QueryError, QueryTemplate, RedisRequest, RedisTemplate, ReplyError,
     Request, RequestError, RequestSettings, RequestTemplate, Row, SqlRequest, SqlTemplate,
-    StoredUser, TemplateError, TemplateValues, read_answer,
+    StoredUser, TemplateError, TemplateValues, read_answer, read_form_answer,
 };
 pub use credentials::{
     Algorithm, AuthContext, AuthRequest, Decoy, HashError, HashMemory, HashSettings, ImportedUser,

@@ -68,9 +68,10 @@ const SETUP: &str = "/api/v5/setup";
 
 /// The Prometheus routes, which the configuration can open to scrapers without credentials.
 const METRICS: &str = "/metrics";
-const METRICS_ROUTES: [&str; 3] = [
+const METRICS_ROUTES: [&str; 4] = [
     METRICS,
     "/api/v5/prometheus/auth",
+    "/api/v5/prometheus/data_integration",
     "/api/v5/prometheus/stats",
 ];
 

@@ -3,6 +3,7 @@
 mod backup;
 mod bridges;
 mod config;
+mod cutover;
 mod dashboard;
 mod devices;
 mod gateways;
@@ -30,6 +31,7 @@ pub use bridges::{
     ActionsCommand, BridgeCommand, BridgeFile, BridgeId, BridgesCommand, DeadLettersCommand,
 };
 pub use config::{ConfigCommand, ConfigExportArguments};
+pub use cutover::{CutoverArguments, CutoverCommand};
 pub use dashboard::DashboardCommand;
 pub use devices::{DevicesCommand, EnrolArguments};
 pub use gateways::{GatewayCommand, GatewaysArguments, OneGateway};
@@ -84,6 +86,9 @@ pub enum Command {
     /// Check a configuration file, or show and change the configuration of a running broker
     #[command(subcommand)]
     Config(ConfigCommand),
+    /// Move running clients from EMQX or Mosquitto
+    #[command(subcommand)]
+    Cutover(CutoverCommand),
     /// Back up, restore, check or repair a broker's data
     #[command(subcommand)]
     Data(DataCommand),

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use serde_json::Value;
 
 use crate::broker::{Broker, CliError, Query, encoded, outcome};
+use crate::escape::one_line;
 use crate::{ClientState, ClientsCommand, Outcome, SubscriptionsCommand};
 
 /// Runs `skein clients`.
@@ -70,7 +71,7 @@ fn list(
         line(["CLIENT", "USER", "ADDRESS", "LISTENER", "WAITING", "SINCE"])?;
     }
     broker.rows("/api/v5/clients", &query, *limit, |client| {
-        let text = |name: &str| client[name].as_str().unwrap_or("-").to_owned();
+        let text = |name: &str| one_line(client[name].as_str().unwrap_or("-"));
         let (address, at) = if client["connected"] == true {
             let address = format!("{}:{}", text("ip_address"), client["port"]);
             (address, text("connected_at"))
@@ -97,9 +98,7 @@ fn show(client: &Value, json: bool, out: &mut dyn Write) -> io::Result<()> {
         return writeln!(out, "{client:#}");
     }
     for (name, value) in client.as_object().into_iter().flatten() {
-        let text = value
-            .as_str()
-            .map_or_else(|| value.to_string(), str::to_owned);
+        let text = value.as_str().map_or_else(|| value.to_string(), one_line);
         writeln!(out, "{name:<18} {text}")?;
     }
     Ok(())
@@ -135,7 +134,7 @@ pub fn subscriptions(
             if json {
                 return writeln!(out, "{row}");
             }
-            let text = |name: &str| row[name].as_str().unwrap_or("-").to_owned();
+            let text = |name: &str| one_line(row[name].as_str().unwrap_or("-"));
             let (client, topic) = (text("clientid"), text("topic"));
             writeln!(out, "{client:<24} {:<4} {topic}", row["qos"])
         })

@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use serde_json::Value;
 
 use crate::broker::{Broker, CliError, Query, encoded, outcome};
+use crate::escape::one_line;
 use crate::operate::to_second;
 use crate::{DevicesCommand, Outcome};
 
@@ -97,7 +98,7 @@ fn list(
             .map(|name| presence[name].as_str().map_or("-".to_owned(), to_second));
         let [id, state, reason] = [&device["clientid"], &device["state"], &presence["reason"]]
             .map(|value| value.as_str().unwrap_or("-"));
-        write_row([id, state, &seen, &published, reason], out)
+        write_row([&one_line(id), state, &seen, &published, reason], out)
     })?;
     if needs_header {
         write_row(HEADER, out)?;
@@ -116,7 +117,7 @@ fn write_row(
 }
 
 fn show(device: &Value, out: &mut dyn Write) -> io::Result<()> {
-    let text = |value: &Value| value.as_str().map(str::to_owned);
+    let text = |value: &Value| value.as_str().map(one_line);
     let time = |value: &Value| value.as_str().map(|it| to_second(it) + " UTC");
     let presence = &device["presence"];
     for (label, value) in [

@@ -97,6 +97,12 @@ impl<W: Write> Write for Escaped<W> {
     }
 }
 
+/// A client ID, user name or topic that stays on its line and in its column.
+pub(crate) fn one_line(text: &str) -> String {
+    let text = text.replace('\n', "\\n").replace('\r', "\\r");
+    text.replace('\t', "\\t")
+}
+
 /// Whether a terminal may act on the character, or reorder the text around it.
 fn is_unsafe(character: char) -> bool {
     let is_bidirectional = matches!(

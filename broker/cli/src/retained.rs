@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::broker::{Broker, CliError, Query, encoded, outcome};
+use crate::escape::one_line;
 use crate::{Outcome, RetainedCommand};
 
 /// Runs `skein retained`.
@@ -67,7 +68,7 @@ fn list(
         if json {
             return writeln!(out, "{row}");
         }
-        let text = |name: &str| row[name].as_str().unwrap_or("-");
+        let text = |name: &str| one_line(row[name].as_str().unwrap_or("-"));
         let (since, topic) = (text("publish_at"), text("topic"));
         writeln!(out, "{since:<31} {:<4} {topic}", row["qos"])
     })

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::broker::{Broker, CliError, Query, encoded, outcome};
 use crate::dead_letters::print_change;
+use crate::escape::one_line;
 use crate::{
     Outcome, QueueDeadLettersCommand, QueuesCommand, StreamCommand, StreamName, StreamRange,
     StreamSettings, StreamsCommand,
@@ -210,7 +211,7 @@ impl Run<'_> {
             }
             let payload = STANDARD.decode(text(&row["payload"])).unwrap_or_default();
             let payload = String::from_utf8_lossy(&payload).replace('\n', "\\n");
-            let (time, topic) = (text(&row["publish_at"]), text(&row["topic"]));
+            let (time, topic) = (text(&row["publish_at"]), one_line(text(&row["topic"])));
             writeln!(self.out, "{} {time} {topic} {payload}", row["offset"])
         })
     }

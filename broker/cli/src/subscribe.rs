@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, Write};
 
 use crate::broker::{Broker, CliError, Query, outcome, parse_response};
+use crate::escape::one_line;
 use crate::{Outcome, SubscribeArguments, payload};
 
 /// Writes the topic and payload of each message until the count or the timeout is reached.
@@ -46,7 +47,7 @@ fn print_messages(
         if arguments.broker.json {
             writeln!(out, "{line}")?;
         } else {
-            write!(out, "{topic} ")?;
+            write!(out, "{} ", one_line(topic))?;
             payload::write_line(&message, out)?;
         }
         out.flush()?;

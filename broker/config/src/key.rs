@@ -124,6 +124,7 @@ fn is_applied_on_reload(path: &str) -> bool {
         "api.key_file",
         "authentication",
         "authentication_settings.allow_anonymous",
+        "authentication_settings.watch_files",
         "node.weight",
         "opentelemetry.cacertfile",
         "opentelemetry.endpoint",

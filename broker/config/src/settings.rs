@@ -103,6 +103,7 @@ impl Config {
                 subscribed: self.sys_topics.sys_event_messages.client_subscribed,
                 unsubscribed: self.sys_topics.sys_event_messages.client_unsubscribed,
             },
+            emqx_compatibility: self.broker.emqx_compatibility,
             auto_subscribe: self.auto_subscriptions(),
             rewrite,
             route_cache_topics: self.broker.route_cache_size as usize,

@@ -18,10 +18,10 @@ pub use self::denials::DenialEvent;
 pub(crate) use self::denials::{Denials, deciding_rule};
 pub use self::dry_run::LoginOutcome;
 pub use self::dynamic::{
-    Ban, BanError, BanStore, DynamicAccess, JoinGate, OnExisting, RuleStore, RulesChange,
-    RulesDifference, RulesError, Secret, UserChange, UserStore,
+    Ban, BanError, BanStore, DynamicAccess, JoinGate, OnExisting, RuleStore, RuleTexts,
+    RulesChange, RulesDifference, RulesError, Secret, UserChange, UserStore,
 };
-pub(crate) use self::dynamic::{ChangeLogId, LwwMap, RemoteChanges};
+pub(crate) use self::dynamic::{ChangeLogId, Cursor, LwwMap, RemoteChanges};
 pub(crate) use self::hooks::is_unmatched;
 pub use self::hooks::{AccessHooks, Decision, HookOutcome};
 pub use self::providers::{Provider, ProviderStats, Providers, Rates};

@@ -241,6 +241,7 @@ impl Cluster {
         let routes = ticket_keys::start(&rpc, start.ticket_keys, routes);
         let routes = replica::routes(consensus.clone(), routes);
         tokio::spawn(acceptor::serve(listener, Arc::clone(&nodes), routes));
+        access.dynamic.follow_level(&nodes.own.level.subscribe());
         tokio::spawn(replication::run(
             replication_receiver,
             Arc::clone(&nodes),

@@ -4,7 +4,6 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, OnceLock, RwLock};
-use std::time::SystemTime;
 
 use axum::Router;
 use broker_access::Policy;
@@ -22,7 +21,9 @@ use crate::admin::{
 use crate::backup::{Archives, Checkpoints};
 use crate::cluster::{Cluster, ClusterError, ClusterStart, ClusterTls, Discovery};
 use crate::http::{self, CorsPolicy};
-use crate::monitoring::{AlarmLimits, Alarms, MetricHistory, MonitoringSettings, PresenceTable};
+use crate::monitoring::{
+    AlarmLimits, Alarms, Expiry, MetricHistory, MonitoringSettings, PresenceTable,
+};
 use crate::process::{FileCounter, sockets};
 use crate::shards::{LiveAccess, Mailboxes, Node, dispatcher, memory_limit};
 use crate::sync::{locked, write_locked};
@@ -282,7 +283,7 @@ impl Control {
     }
 
     /// Records when the listeners' certificates expire.
-    pub fn set_certificates(&self, expiries: Vec<(Box<str>, SystemTime)>) {
+    pub fn set_certificates(&self, expiries: Vec<Expiry>) {
         self.shared.alarms.set_certificates(expiries);
     }
 

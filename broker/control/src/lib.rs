@@ -32,8 +32,8 @@ mod tasks;
 pub use access::{
     AccessChain, AccessHooks, AuthSettings, AuthStats, Ban, BanError, BanStore, Decision,
     DenialEvent, DynamicAccess, HookOutcome, JoinGate, LoginOutcome, OnExisting, Provider,
-    ProviderStats, Providers, Rates, RuleStore, RulesChange, RulesDifference, RulesError, Secret,
-    Tenants, UserChange, UserStore,
+    ProviderStats, Providers, Rates, RuleStore, RuleTexts, RulesChange, RulesDifference,
+    RulesError, Secret, Tenants, UserChange, UserStore,
 };
 pub use admin::{
     Authenticated, BrokerHandle, ChangeError, Changed, ConfigAction, ConfigChange, Guard,
@@ -57,7 +57,7 @@ pub use control::{Control, ControlSettings, StartError};
 pub use files::write_private;
 pub use http::{CorsPolicy, HttpConnection};
 pub use monitoring::{
-    Alarm, AlarmLimits, MonitoringSettings, Outcomes, Severity, metrics, status, sys_topics,
+    Alarm, AlarmLimits, Expiry, MonitoringSettings, Outcomes, Severity, metrics, status, sys_topics,
 };
 pub use monitoring::{LastSeen, Presence};
 pub use monitoring::{WebhookStatus, WebhookTargets};

@@ -9,7 +9,7 @@ pub mod status;
 pub mod sys_topics;
 mod webhooks;
 
-pub use self::alarms::{Alarm, AlarmLimits, Outcomes, Severity};
+pub use self::alarms::{Alarm, AlarmLimits, Expiry, Outcomes, Severity};
 pub(crate) use self::alarms::{
     Alarms, FailureRate, FailureRates, Observation, client_outcomes, find_example,
 };

@@ -18,6 +18,7 @@ mod catalog;
 mod dead_letters;
 mod definition;
 mod dry_run;
+mod emqx_metrics;
 mod host;
 mod integration;
 mod leadership;

@@ -6,6 +6,7 @@ mod backends;
 mod bootstrap;
 mod check;
 mod compare;
+mod files;
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow, bail};
 use broker_access::{
     Anonymous, AttributeRules, Authenticator, BackoffSettings, Bans, Chain, Check, Checks, Effect,
-    Expression, Filtering, Link, Passwords, Policy, PolicySettings, Purpose, TokenKey,
+    Expression, Filtering, KeyError, Link, Passwords, Policy, PolicySettings, Purpose, TokenKey,
     TokenSettings, Tokens, UserKey, UserSource, Users,
 };
 use broker_backends::Backends;
@@ -26,6 +27,7 @@ use broker_control::{AccessChain, DynamicAccess, Providers, Tenants};
 use tracing::{info, warn};
 use wire_message::Seed;
 
+use crate::file_watch::FileWatch;
 use acl::{acl_cache_excludes, expand_zones, read_rules, sources};
 pub(crate) use backends::trust;
 use backends::{BackendBuilder, Database};
@@ -39,7 +41,8 @@ pub(crate) struct Access {
     /// The part that the shards evaluate.
     pub(crate) policy: Arc<Policy>,
     /// The part that the control plane evaluates.
-    pub(crate) access_chain: AccessChain,
+    pub(crate) control: AccessChain,
+    pub(crate) files: FileWatch,
 }
 
 /// Reads all files and starts the backends. A failure leaves the `previous` policy in effect. The hash tables need no
@@ -53,6 +56,7 @@ pub(crate) fn load(
     dynamic: &DynamicAccess,
     previous: Option<&Policy>,
 ) -> anyhow::Result<Access> {
+    let files = files::watch(config);
     let chain = config.authenticators();
     let chain = chain.filter(|(_, authentication)| authentication.enable);
     let mut backends = Backends::default();
@@ -95,8 +99,9 @@ pub(crate) fn load(
     };
     let policy = Arc::new(policy.with_dynamic_acl(dynamic.rules.dynamic_acl()));
     Ok(Access {
+        files,
         policy: Arc::clone(&policy),
-        access_chain: AccessChain {
+        control: AccessChain {
             chain: Arc::new(chain),
             policy,
             backends: Arc::new(backends),
@@ -143,6 +148,7 @@ fn attributes(config: &Config) -> anyhow::Result<AttributeRules> {
         let added = rules.add(&attribute.set_as_attr, &attribute.expression);
         added.with_context(|| format!("`mqtt.client_attrs_init[{index}]`"))?;
     }
+    rules.set_tenant(&config.tenants.attribute);
     let tenant = config.tenants.isolated_by();
     if let Some(name) = tenant.filter(|name| rules.is_client_chosen(name)) {
         bail!(
@@ -199,7 +205,7 @@ fn link(
         authenticator: if config.mechanism == Mechanism::Cinfo {
             Authenticator::Checks(checks(path, config, attributes)?)
         } else {
-            authenticator(path, config, backends)?
+            authenticator(path, config, attributes, backends)?
         },
     })
 }
@@ -210,10 +216,13 @@ fn precondition(text: &str, attributes: &AttributeRules) -> anyhow::Result<Optio
         return Ok(None);
     }
     let expression = Expression::parse(text)?;
-    let mut names = expression.attributes().into_iter();
     // Attributes from a token or a backend are not known yet when it is evaluated.
-    if let Some(name) = names.find(|name| !attributes.defines(name)) {
-        bail!("`client_attrs.{name}` is not defined in `mqtt.client_attrs_init`");
+    for name in expression.attributes() {
+        if attributes.is_from_claims(name) {
+            bail!("`client_attrs.{name}` is not known before the token is verified");
+        } else if !attributes.defines(name) {
+            bail!("`client_attrs.{name}` is not defined in `mqtt.client_attrs_init`");
+        }
     }
     Ok(Some(expression))
 }
@@ -242,6 +251,7 @@ fn checks(
 fn authenticator(
     path: &str,
     config: &AuthenticationConfig,
+    attributes: &AttributeRules,
     backends: &mut Backends,
 ) -> anyhow::Result<Authenticator> {
     let mut builder = BackendBuilder {
@@ -251,7 +261,10 @@ fn authenticator(
         backends,
     };
     if config.mechanism == Mechanism::Jwt {
-        return Ok(Authenticator::Tokens(tokens(config, &mut builder)?));
+        let tokens = tokens(config, &mut builder)?
+            .with_attributes(attributes.claims())
+            .with_required_members(config.claims_contain.0.clone());
+        return Ok(Authenticator::Tokens(tokens));
     }
     let kind = match config.backend {
         PasswordBackend::BuiltInDatabase => return Ok(passwords(config, UserSource::Dynamic)),
@@ -345,16 +358,29 @@ fn tokens(
         key.push_str("_file");
         (read(&key, file)?, file.as_str())
     };
+    let secret = |bytes: &[u8]| secret_key(builder.path, bytes, config.allow_short_secret);
     let token_key = if is_public {
         TokenKey::public(&text)
     } else if config.secret_base64_encoded {
-        TokenKey::encoded_secret(&text)
+        TokenKey::decode_secret(&text).and_then(|bytes| secret(&bytes))
     } else {
         // Editors add a final line break.
-        TokenKey::secret(text.trim_end_matches(['\r', '\n']).as_bytes())
+        secret(text.trim_end_matches(['\r', '\n']).as_bytes())
     };
     let token_key = token_key.map_err(|error| anyhow!("`{key}`: {file} {error}"))?;
     Ok(Tokens::new(token_key, settings))
+}
+
+fn secret_key(authenticator: &str, bytes: &[u8], allows_short: bool) -> Result<TokenKey, KeyError> {
+    match TokenKey::secret(bytes) {
+        Err(KeyError::Short) if allows_short => TokenKey::short_secret(bytes).inspect(|_| {
+            warn!(
+                code = "jwt_secret_short",
+                authenticator, "The JWT secret is shorter than 32 bytes"
+            );
+        }),
+        key => key,
+    }
 }
 
 /// Checks the ban and ACL files against `config`, which may lack a zone that they name.

@@ -15,6 +15,7 @@ mod config_check;
 mod cores;
 mod data_dir;
 mod end;
+mod file_watch;
 mod gateways;
 mod listeners;
 mod logging;
@@ -105,6 +106,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
             let check = config_check::problems;
             broker_cli::config(&command, environment(), check, out, errors)
         }
+        Command::Cutover(command) => broker_cli::cutover(&command, environment(), out, errors),
         Command::Data(command) => broker_cli::data(&command, environment(), out, errors),
         Command::Demo(arguments) => broker_cli::demo(&arguments, environment(), out, errors),
         Command::Describe(command) => broker_cli::describe(&command, out, errors),

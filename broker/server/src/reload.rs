@@ -225,7 +225,7 @@ impl Reload {
             return Ok(self.access.clone());
         }
         let config = config.clone();
-        let dynamic = self.access.access_chain.dynamic.clone();
+        let dynamic = self.access.control.dynamic.clone();
         let former = Arc::clone(&self.access.policy);
         let load = move || access::load(&config, &dynamic, Some(&former));
         let read = if self.is_budgeted {
@@ -244,7 +244,7 @@ impl Reload {
 
     /// Imports the bootstrap users, unless that was done before.
     async fn bootstrap_users(&self, config: &Config) -> anyhow::Result<()> {
-        let (config, dynamic) = (config.clone(), self.access.access_chain.dynamic.clone());
+        let (config, dynamic) = (config.clone(), self.access.control.dynamic.clone());
         tokio::task::spawn_blocking(move || access::bootstrap_users(&config, &dynamic.users))
             .await?
     }
@@ -332,7 +332,7 @@ impl Reload {
         let mut access = self.read_access(&config, reread).await?;
         self.bootstrap_users(&config).await?;
         if !Arc::ptr_eq(&access.policy, &self.access.policy) {
-            access.access_chain.inherit(&self.access.access_chain);
+            access.control.inherit(&self.access.control);
         }
         let slow = config.slow_subs.settings();
         set_log_outputs(&config).await?;
@@ -393,7 +393,7 @@ impl Reload {
             control.change_settings(settings).await;
         }
         let before = Arc::clone(&self.access.policy);
-        let access_chain = access.access_chain.clone();
+        let access_chain = access.control.clone();
         control.change_access(Some(before), access_chain).await;
         let changed = self.change_listeners(plans).await;
         if changed.is_err() {
@@ -440,7 +440,7 @@ impl Reload {
 
     /// Activates [`Self::access`].
     async fn activate_access(&self, control: &Control) {
-        let access_chain = self.access.access_chain.clone();
+        let access_chain = self.access.control.clone();
         control.change_access(None, access_chain).await;
     }
 
@@ -489,7 +489,7 @@ fn retire_access(former: Access, present: Access) {
 /// their only record.
 fn log_access_changes(former: &Access, present: &Access) {
     let policies = (&*former.policy, &*present.policy);
-    let chains = (&*former.access_chain.chain, &*present.access_chain.chain);
+    let chains = (&*former.control.chain, &*present.control.chain);
     for (what, diff) in [
         ("bans", PolicyDiff::of_bans(policies.0, policies.1)),
         ("rules", PolicyDiff::of_rules(policies.0, policies.1)),

@@ -141,12 +141,8 @@ async fn serve(
     let api_keys = ApiKeys::new(config, random_bytes()?)?;
     let integration =
         Integration::new(config, cores.shards.len(), environment()).map_err(anyhow::Error::msg)?;
-    access.access_chain.hooks = integration.plugins().access_hooks();
-    let policy = dynamic.wrap(
-        access
-            .access_chain
-            .with_hooks(Arc::clone(&access.policy) as _),
-    );
+    access.control.hooks = integration.plugins().access_hooks();
+    let policy = dynamic.wrap(access.control.with_hooks(Arc::clone(&access.policy) as _));
     let mut settings =
         shards_settings(config, cores, transports, (policy, integration.rule_set()))?;
     settings.cluster = membership.as_ref().map(|it| it.settings(config));
@@ -158,7 +154,7 @@ async fn serve(
     let listeners = shards.take_listeners();
     node.listeners = listeners.iter().flat_map(Listeners::bound).collect();
     let (reload, mut reloads) = mpsc::channel(1);
-    let hooks = (reload, access.access_chain.clone(), auth);
+    let hooks = (reload, access.control.clone(), auth);
     let ports = membership.zip(shards.take_cluster());
     let api = (&api_keys, certificates.api(), &integration);
     let started = start_control(config, node, log_levels, hooks, api, &mut shards);

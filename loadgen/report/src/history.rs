@@ -72,7 +72,8 @@ impl History {
     #[must_use]
     #[expect(clippy::missing_panics_doc, reason = "its types always serialize")]
     pub fn to_json(&self) -> String {
-        serde_json::to_string(self).expect("the history has only strings as keys") + "\n"
+        let json = serde_json::to_string(self).expect("the history has only strings as keys");
+        json + "\n"
     }
 
     /// Appends the figures of a commit, and removes any that it had before.

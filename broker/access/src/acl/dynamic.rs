@@ -123,6 +123,10 @@ impl DynamicAcl {
     }
 
     /// Drops the changes up to version `applied`, which all copies must contain already.
+    ///
+    /// # Panics
+    ///
+    /// If that version does not exist yet.
     #[must_use]
     pub fn trimmed(&self, applied: u32) -> Self {
         assert!(applied <= self.version, "a shard reports only what it got");

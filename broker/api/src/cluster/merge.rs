@@ -76,7 +76,7 @@ impl Merge {
                 Self::Metrics if first.is_array() => append_rows(first, other),
                 Self::Metrics => add(first, other),
                 Self::Sum => {
-                    *first = json!(first.as_u64().unwrap_or(0) + other.as_u64().unwrap_or(0))
+                    *first = json!(first.as_u64().unwrap_or(0) + other.as_u64().unwrap_or(0));
                 }
                 Self::Preview => merge_preview(first, other),
                 Self::History => {

@@ -69,6 +69,7 @@ fn query_fan_out(segments: &[&str], query: &Query) -> FanOut {
         ["metrics" | "stats" | "monitor_current"] | ["gateways", _, "metrics"] => {
             FanOut::Gather(Merge::Metrics)
         }
+        ["sessions_count"] => FanOut::Gather(Merge::Sum),
         ["monitor"] => FanOut::Gather(Merge::History),
         ["drops"] => FanOut::Gather(Merge::Drops),
         ["refusals"] => FanOut::Gather(Merge::Refusals),
@@ -87,6 +88,7 @@ fn query_fan_out(segments: &[&str], query: &Query) -> FanOut {
             "connectors" | "actions" | "sources" | "listeners" | "plugins" | "exhooks",
             _,
         ]
+        | ["bridges", ..]
         | ["exhooks", _, "hooks"]
         | ["mqtt", "topic_metrics", ..]
         | ["authentication", _, "status"]

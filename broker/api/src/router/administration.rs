@@ -1,15 +1,19 @@
 //! The routes for accounts, for the settings of access control and monitoring, and those that scripts for EMQX expect.
 
+use axum::Extension;
 use axum::extract::DefaultBodyLimit;
 use broker_control::BrokerHandle;
 use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouterExt as _};
 use utoipa_axum::routes;
 
+use crate::request::IMPORT_BYTES_MAX;
 use crate::routes::access::{authenticators, bans, candidate, preview, sources, tester};
 use crate::routes::accounts::login::LOGIN_BYTES_MAX;
 use crate::routes::accounts::{api_keys, setup, users};
 use crate::routes::clients;
+use crate::routes::clients::import::{self, ImportLocks};
 use crate::routes::cluster::nodes;
+use crate::routes::messages::retained_import;
 use crate::routes::monitoring::metrics;
 use crate::routes::node::configs::settings;
 use crate::routes::node::listeners::create;
@@ -19,6 +23,14 @@ pub(super) fn all() -> OpenApiRouter<BrokerHandle> {
         .merge(security())
         .merge(monitoring())
         .merge(compatibility())
+        .merge(imports())
+}
+
+fn imports() -> OpenApiRouter<BrokerHandle> {
+    OpenApiRouter::new()
+        .routes(routes!(import::import_session).layer(Extension(ImportLocks::default())))
+        .routes(routes!(retained_import::import_retained))
+        .layer(DefaultBodyLimit::max(IMPORT_BYTES_MAX))
 }
 
 fn accounts() -> OpenApiRouter<BrokerHandle> {
@@ -87,6 +99,7 @@ fn monitoring() -> OpenApiRouter<BrokerHandle> {
             settings::change_opentelemetry_settings
         ))
         .routes(routes!(metrics::prometheus_auth))
+        .routes(routes!(metrics::prometheus_data_integration))
         .routes(routes!(metrics::grafana_dashboard))
 }
 
@@ -94,6 +107,21 @@ fn compatibility() -> OpenApiRouter<BrokerHandle> {
     OpenApiRouter::new()
         .routes(routes!(bans::unban_all))
         .routes(routes!(clients::list_clients_v2))
+        .routes(routes!(clients::change_keep_alive))
+        .routes(routes!(clients::count_sessions))
+        .routes(routes!(nodes::show_topology))
+        .routes(routes!(
+            settings::show_delayed_settings,
+            settings::change_delayed_settings
+        ))
+        .routes(routes!(
+            settings::list_rewrite_rules,
+            settings::replace_rewrite_rules
+        ))
+        .routes(routes!(
+            settings::list_auto_subscriptions,
+            settings::replace_auto_subscriptions
+        ))
         .routes(routes!(create::create_listener))
         .routes(routes!(create::list_listener_totals))
         .routes(routes!(metrics::node_metrics))

@@ -25,7 +25,10 @@ const GROUPS: [(&str, &str); 7] = [
         "Monitor and diagnose",
         "top alarms why watch trace slow metrics history audit log",
     ),
-    ("Administer", "config listeners gateways cluster data"),
+    (
+        "Administer",
+        "config listeners gateways cluster data cutover",
+    ),
     ("Shell", "completions manual"),
 ];
 

@@ -47,7 +47,7 @@ pub enum RulesCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Atomically import rules as `list` and `export` print them, replacing the rules of each client or user in the file. Or translate
+    /// Import rules as `list` and `export` print them, replacing the rules of each client or user in the file. Or translate
     /// those of another broker (`--from`)
     Import {
         /// File to import

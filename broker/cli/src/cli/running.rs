@@ -167,7 +167,7 @@ pub enum BansCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Atomically import bans: the output of `list --json`, or CSV with the columns `as`, `who` and optionally `until`, `reason`, `by` and
+    /// Import bans: the output of `list --json`, or CSV with the columns `as`, `who` and optionally `until`, `reason`, `by` and
     /// `at`
     Import {
         /// File to import

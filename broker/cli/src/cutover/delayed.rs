@@ -41,18 +41,18 @@ pub(super) fn copy(emqx: &Emqx, skein: &Broker, report: &mut Report<'_>) -> Resu
         let Some(row) = emqx.find(&format!("{PATH}/{node}/{id}"))? else {
             continue;
         };
-        let (topic, due_s) = (text(&row["topic"]), due_ms(&row).div_ceil(1000));
+        let (topic, second) = (text(&row["topic"]), due_ms(&row).div_ceil(1000));
         let times = present.entry(content(&row)).or_default();
         let near = times
             .iter()
             .enumerate()
-            .filter(|(_, it)| it.abs_diff(due_s * 1000) < TOLERANCE_MS);
+            .filter(|(_, it)| it.abs_diff(second * 1000) < TOLERANCE_MS);
         if let Some((index, _)) = near.max_by_key(|(_, time)| **time) {
             times.swap_remove(index);
             continue;
         }
         let mut body = message(&row);
-        body["topic"] = json!(format!("$delayed/{due_s}/{topic}"));
+        body["topic"] = json!(format!("$delayed/{second}/{topic}"));
         match skein.request("POST", "/api/v5/publish", &body.to_string()) {
             Ok(_) => {}
             Err(CliError::Refused(why)) => report.problem(

@@ -174,7 +174,7 @@ fn add_undelivered(
         let topic = text(&row["topic"]);
         match emqx.find(&message_path(topic))? {
             Some(row) if row["payload"].is_string() => {
-                _ = all.insert(topic.to_owned(), message(&row))
+                _ = all.insert(topic.to_owned(), message(&row));
             }
             Some(_) => report.problem("Retained messages that are too large for EMQX's API", topic),
             None => {}

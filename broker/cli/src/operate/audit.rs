@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::to_second;
 use crate::broker::{Broker, CliError, Query};
+use crate::escape::one_line;
 
 /// The API's maximum page size.
 const LIMIT_MAX: usize = 10_000;
@@ -51,13 +52,14 @@ fn line(change: &Value) -> String {
         };
         let topic = text("topic");
         let action = [text("action"), topic].join(if topic.is_empty() { "" } else { " " });
+        let action = one_line(&action);
         return format!(
             "{:<19} {:<16} {:<15} {:>4} denied {action}: {}{times}",
             time,
-            text("clientid"),
+            one_line(text("clientid")),
             text("ip_address"),
             change["reason_code"].as_u64().unwrap_or_default(),
-            text("reason"),
+            one_line(text("reason")),
         );
     }
     let names = change["names"].as_array().into_iter().flatten();

@@ -4,6 +4,7 @@ use core::time::Duration;
 use std::io::Write;
 
 use crate::broker::{Broker, CliError, Query};
+use crate::escape::one_line;
 
 /// Writes a line for each of the slowest.
 pub(super) fn slow(
@@ -25,7 +26,7 @@ pub(super) fn slow(
             writeln!(out, "{row}")?;
             continue;
         }
-        let text = |name: &str| row[name].as_str().unwrap_or_default();
+        let text = |name: &str| one_line(row[name].as_str().unwrap_or_default());
         let (client, topic, state) = (text("clientid"), text("topic"), text("state"));
         writeln!(
             out,

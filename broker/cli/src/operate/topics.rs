@@ -5,6 +5,7 @@ use std::io::Write;
 use serde_json::json;
 
 use crate::broker::{Broker, CliError, Query, encoded};
+use crate::escape::one_line;
 use crate::{TopicsArguments, TopicsCommand};
 
 const PATH: &str = "/api/v5/mqtt/topic_metrics";
@@ -59,6 +60,7 @@ fn list(arguments: &TopicsArguments, broker: &Broker, out: &mut dyn Write) -> Re
         if arguments.broker.json {
             return writeln!(out, "{row}");
         }
-        writeln!(out, "{}", row["topic"].as_str().unwrap_or_default())
+        let topic = row["topic"].as_str().unwrap_or_default();
+        writeln!(out, "{}", one_line(topic))
     })
 }

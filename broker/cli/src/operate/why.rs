@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::to_second;
 use crate::broker::{Broker, CliError, Query, encoded};
+use crate::escape::one_line;
 
 /// Prints the client's current state and its recent problems.
 pub(super) fn why(
@@ -106,7 +107,7 @@ fn line(problem: &Value) -> String {
     let last = to_second(text("last_at"));
     let topic = match text("topic") {
         "" => String::new(),
-        topic => format!(" ({topic})"),
+        topic => format!(" ({})", one_line(topic)),
     };
     format!(
         "{:<19} {:>7} {:<11} {}{topic}",

@@ -201,6 +201,10 @@ fn jwt(path: &str, config: &AuthenticationConfig, findings: &mut Findings<'_>) {
         let problem = "can't use `${username}`, because the user name is the token itself";
         findings.add(&format!("{path}.verify_claims"), problem);
     }
+    if config.claims_contain.0.values().any(|it| it.contains("${")) {
+        let problem = "can't have placeholders; use `verify_claims`";
+        findings.add(&format!("{path}.claims_contain"), problem);
+    }
     let mut texts = config.verify_claims.0.values();
     if let Some(unknown) = texts.find_map(|text| unknown_placeholder(text)) {
         let known = CLAIM_PLACEHOLDERS

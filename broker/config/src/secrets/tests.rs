@@ -9,8 +9,8 @@ use crate::field::Section;
 use crate::{Config, Key, Origin, keys, takes_file};
 
 /// The names of the keys that take free text which is neither a secret nor a path.
-const PUBLIC: &str = "acl_claim_name acl_rule_attribute advertise all_attribute allowed_origins attribute auth_source \
-    base_dn check_origins ciphers collection dead_letter_topic data_dir dest_topic dispatch_strategy endpoint excludes \
+const PUBLIC: &str = "acl_claim_name acl_rule_attribute advertise all_attribute allowed_origins alpn_protocols attribute auth_source \
+    base_dn check_origins ciphers claims_contain collection dead_letter_topic data_dir dest_topic dispatch_strategy endpoint excludes \
     expression filter group is_match is_superuser_attribute key_expression listeners mountpoint mqtt_path name \
     ocsp_responder password_attribute precondition prefix proxy_address_header proxy_port_header public_key \
     publish_attribute query rack re response_information rules seeds seeds_srv sentinel sentinel_username server \

@@ -24,7 +24,7 @@ section! {
         /// How long a client may have more than `tcp_options.high_watermark` unsent or queued before an alarm is raised. A client that reads nothing
         /// at all is disconnected after `tcp_options.send_timeout`.
         client_congestion: Interval = "1m"; in "1s..1d",
-        /// How long before a certificate expires an alarm is raised.
+        /// How long before a certificate or a CRL expires an alarm is raised, but at most a quarter of its lifetime.
         certificate_expiry: Interval = "14d"; in "1h..365d",
         /// The webhooks that are told of alarms.
         webhooks: BTreeMap<String, WebhookConfig>,

@@ -44,6 +44,8 @@ section! {
         secret: Secret,
         /// Whether the secret is base64-encoded.
         secret_base64_encoded: bool = "false",
+        /// Accept an HMAC secret shorter than 32 bytes. Whoever has one token can search for a short secret offline, and then forge tokens.
+        allow_short_secret: bool = "false",
         /// Public key (PEM) that verifies tokens: RSA, ECDSA (P-256, P-384) or Ed25519.
         public_key_file: String = "",
         /// The public key (PEM) itself, in place of `public_key_file`.
@@ -57,6 +59,9 @@ section! {
         /// Required claims and their values, such as `{sub = "${username}", aud = mqtt}`. The only placeholders are `${clientid}` and
         /// `${username}`. If a token's `aud` is a list, one member must match. Without `aud` here, tokens for any audience are accepted.
         verify_claims: Pairs = "",
+        /// Claims that must have a value or, as lists, contain it, such as `{"realm_access.roles" = operator}`. Names are paths, as in
+        /// `jwt_values`. Values have no placeholders.
+        claims_contain: Pairs = "",
         /// How far a token's `nbf` may be in the future, to allow for clock skew.
         nbf_leeway: Interval = "30s"; in "0s..10m",
         /// Name of the claim that contains the client's ACL rules.
@@ -101,6 +106,9 @@ section! {
         password_cache: bool = "true",
         /// Authentication timeout. When it expires, the client is refused with 0x89, Server busy.
         timeout: Interval = "10s"; in "100ms..1m",
+        /// Apply changes to the files of authenticators, ACL sources, bans and API keys without a reload. Otherwise a change raises the
+        /// alarm `file_changed`.
+        watch_files: bool = "false",
         /// Brute-force protection.
         wrong_passwords: WrongPasswordsConfig,
     }

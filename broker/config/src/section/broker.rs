@@ -14,6 +14,9 @@ section! {
         shared_subscription_group: BTreeMap<String, SharedGroupConfig>,
         /// Maximum number of topics in each shard's route cache.
         route_cache_size: u32 = "65536"; in "1024..16777216",
+        /// Follow EMQX where Skein differs by default: `$SYS` events, disconnect reasons, `POST /publish`, Prometheus names, denied
+        /// wills and malformed packets.
+        emqx_compatibility: bool = "false",
     }
 }
 

@@ -48,6 +48,9 @@ section! {
         /// Cipher suites by IANA name, in order of preference. Empty: all secure suites. Suites with CBC or RSA key exchange, for old
         /// modems, are enabled only by naming them.
         ciphers: List<String> = "",
+        /// ALPN protocols to accept besides the listener's own, such as `x-amzn-mqtt-ca`. A client that offers only others is refused.
+        /// `"*"` disables ALPN, so that no client is refused for it; QUIC does not allow that.
+        alpn_protocols: List<String> = "",
         /// TLS session resumption with tickets: `disabled`, with rotating keys that all nodes share and that survive a restart
         /// (`shared`), with keys private to this process (`own_keys`), or with the keys in `ticket_keyfile` (`key_file`).
         session_tickets: TicketKeys = "own_keys",

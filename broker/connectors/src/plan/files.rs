@@ -25,8 +25,8 @@ pub(super) fn hash_files(settings: &Map<String, Value>) -> FileHashes {
             && let Some(path) = text.strip_prefix("file://").or(is_pem.then_some(text))
             && let Ok(content) = Secret::unresolved(format!("file://{path}")).resolve()
         {
-            let hasher = BuildHasherDefault::<DefaultHasher>::new();
-            hashes.insert(path.to_owned(), hasher.hash_one(content.expose()));
+            let state = BuildHasherDefault::<DefaultHasher>::new();
+            hashes.insert(path.to_owned(), state.hash_one(content.expose()));
         }
     }
     hashes

@@ -155,6 +155,8 @@ impl Producer {
         if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             *logged = Some(Instant::now());
             let (action, reason) = (&self.plan.header.id, shortened(reason));
+            // The target may quote a client ID or a topic.
+            let reason = reason.replace(char::is_control, " ");
             tracing::warn!(code = "action_failed", %action, %reason, "An action could not deliver a message");
         }
     }

@@ -86,7 +86,7 @@ impl ExternalAuthorizer {
                 let is_undecided = !is_certain
                     && match trigger {
                         AclTrigger::Packet => false,
-                        AclTrigger::Resume => verdict != Permission::Allow,
+                        AclTrigger::Resume | AclTrigger::Will => verdict != Permission::Allow,
                         // Even an uncertain "allow" stays undecided, or it would never be checked again.
                         AclTrigger::Recheck => true,
                     };

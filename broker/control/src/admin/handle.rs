@@ -33,8 +33,8 @@ use super::configuration::{ChangeError, Changed};
 use super::reload::{self, ConfigAction, ConfigChange};
 use super::state::Shared;
 use crate::access::{
-    Ban, BanError, DenialEvent, DynamicAccess, Provider, RuleStore, RulesChange, RulesDifference,
-    RulesError, UserStore,
+    Ban, BanError, BanStore, DenialEvent, DynamicAccess, Provider, RuleStore, RulesChange,
+    RulesDifference, RulesError, UserStore,
 };
 use crate::backup::{Checkpoint, CheckpointError};
 use crate::cluster::{
@@ -326,13 +326,13 @@ impl BrokerHandle {
         access.chain.dynamic_user_keys().collect()
     }
 
-    /// The operators' bans that have not expired at `now`.
+    /// The operators' bans.
     #[must_use]
-    pub fn bans(&self, now: UnixMillis) -> Vec<Ban> {
-        self.0.access.dynamic.bans.list(now)
+    pub fn bans(&self) -> Arc<BanStore> {
+        Arc::clone(&self.0.access.dynamic.bans)
     }
 
-    /// Adds bans atomically. On return, the matching clients are disconnected.
+    /// Adds bans atomically. On return they are in effect, and the shards are disconnecting the matching clients.
     ///
     /// # Errors
     ///
@@ -370,11 +370,15 @@ impl BrokerHandle {
         &self,
         change: RulesChange,
     ) -> Result<Option<RulesDifference>, RulesError> {
-        let changed = self.change(move |dynamic| dynamic.rules.change(change));
-        changed.await
+        let (shared, runtime) = (Arc::clone(&self.0), tokio::runtime::Handle::current());
+        let changed = tokio::task::spawn_blocking(move || {
+            let install = || runtime.block_on(shared.access.apply_dynamic());
+            shared.access.dynamic.rules.change(change, &install)
+        });
+        changed.await.map_err(io::Error::other)?
     }
 
-    /// Changes bans or rules, and updates the shards unless `change` returns `None`. It runs in its own task, so that a
+    /// Changes bans, and updates the shards unless `change` returns `None`. It runs in its own task, so that a
     /// stored change takes effect even if the caller is cancelled.
     async fn change<T: Send + 'static, E: From<io::Error> + Send + 'static>(
         &self,

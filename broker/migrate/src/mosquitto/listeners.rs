@@ -245,6 +245,11 @@ fn tls(listener: &mut Section, security: &mut Section, key: &str, draft: &mut Dr
         );
     }
     protocol(listener, set, draft);
+    identity(listener, key, verifies || has_psk, draft)
+}
+
+/// Takes user names from certificates or pre-shared keys, and returns whether the listener does.
+fn identity(listener: &mut Section, key: &str, is_verified: bool, draft: &mut Draft) -> bool {
     let mut has_identity = false;
     for (option, part) in [
         ("use_subject_as_username", "dn"),
@@ -257,7 +262,7 @@ fn tls(listener: &mut Section, security: &mut Section, key: &str, draft: &mut Dr
                 part,
                 &listener.key(option),
             );
-            if !verifies && !has_psk {
+            if !is_verified {
                 draft.error(
                     &listener.key(option),
                     "needs `require_certificate true` or `psk_hint`",

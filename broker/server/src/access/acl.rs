@@ -1,11 +1,12 @@
 //! Builds the ACL sources from the configuration and the files that it names.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
 use broker_access::{
-    AclRule, Actions, BackendQuery, Condition, Effect, Pattern, Purpose, RuleSet, Source,
-    rules_of_file,
+    AclRule, Actions, BackendQuery, Condition, Effect, Pattern, Purpose, QueryTemplate, RuleSet,
+    Source, rules_of_file,
 };
 use broker_backends::Backends;
 use broker_config::value::SourceType;
@@ -33,7 +34,7 @@ pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Resul
             // ACL queries need no hash settings.
             builder.database(kind, &source.database, None)
         };
-        let query = match source.r#type {
+        let mut query = match source.r#type {
             SourceType::File => {
                 let (file, more) = (&source.path, read_rules(config, index)?);
                 let count = more.len();
@@ -54,7 +55,15 @@ pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Resul
             SourceType::Ldap => builder.ldap(&source.ldap)?,
         };
         all.extend(rules.take().map(RuleSet::new).map(Source::Rules));
-        let config_text = format!("{source:?}").into();
+        let mut config_text = format!("{source:?}").into();
+        if query.template.uses_mountpoint() {
+            let QueryTemplate::Http(request) = &mut query.template else {
+                bail!("`{path}`: only an HTTP request can have `${{mountpoint}}`");
+            };
+            let mountpoints = mountpoints(config);
+            config_text = format!("{source:?} {mountpoints:?}").into();
+            request.set_mountpoints(mountpoints);
+        }
         all.push(Source::Backend(BackendQuery {
             config_text,
             ..query
@@ -62,6 +71,17 @@ pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Resul
     }
     all.extend(rules.map(RuleSet::new).map(Source::Rules));
     Ok(all)
+}
+
+/// The mount points by listener, if there is a source that may send them.
+pub(super) fn mountpoints(config: &Config) -> BTreeMap<String, String> {
+    let mut sources = config.authorization.sources.iter();
+    let has_http = sources.any(|source| source.r#type == SourceType::Http);
+    let listeners = config.listeners.0.iter();
+    listeners
+        .filter(|it| has_http && !it.config.mountpoint.is_empty())
+        .map(|it| (it.to_string(), it.config.mountpoint.clone()))
+        .collect()
 }
 
 /// A rule that matches the topics whose results are never cached.

@@ -2,6 +2,8 @@
 
 use broker_config::{Config, Listener};
 
+use super::acl::mountpoints;
+
 /// Whether [`super::load`] gives the same result for both configurations, provided that their files are unchanged.
 pub(crate) fn is_equivalent(one: &Config, other: &Config) -> bool {
     // Only listeners without authentication or with a zone affect the policy.
@@ -25,4 +27,5 @@ pub(crate) fn is_equivalent(one: &Config, other: &Config) -> bool {
         && one.tenants == other.tenants
         && one.zones == other.zones
         && listeners(one) == listeners(other)
+        && mountpoints(one) == mountpoints(other)
 }

@@ -86,6 +86,7 @@ impl EngineSettings {
             delayed: new.delayed,
             shared: new.shared,
             events: new.events,
+            emqx_compatibility: new.emqx_compatibility,
             auto_subscribe: new.auto_subscribe,
             rewrite: new.rewrite,
             congestion_threshold: new.congestion_threshold,

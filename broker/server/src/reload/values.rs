@@ -127,10 +127,7 @@ impl Reload {
         let loaded = self.load_snapshot(layers.merged()).await?;
         changes::check_not_overridden(request, &loaded.values)?;
         let (config, _) = self.reconcile(loaded.config, &loaded.values)?;
-        Ok(self
-            .read_access(&config, Reread::IfChanged)
-            .await?
-            .access_chain)
+        Ok(self.read_access(&config, Reread::IfChanged).await?.control)
     }
 
     /// The layers after a change of the node's own values, and the history before it.

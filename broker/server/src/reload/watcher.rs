@@ -62,7 +62,7 @@ impl Reload {
                 return drop_in_background(access);
             }
             Ok(mut access) => {
-                access.access_chain.inherit(&self.access.access_chain);
+                access.control.inherit(&self.access.control);
                 self.replace_access(access, control).await;
                 Ok(())
             }

@@ -344,3 +344,18 @@ def test_a_node_under_a_new_name_replaces_a_dead_one_and_only_a_minority_is_not_
     assert probe(new, "/health/live") == 200
     nodes[2].start()
     until(new.ready, "the majority is back", 30)
+
+
+@pytest.mark.slow
+def test_alarms_count_the_unavailable_partitions_and_the_racks(start, tmp_path, idle):
+    def alarms():
+        return {each["code"]: each["details"] for each in ok(nodes[0], "GET", "/alarms")["data"]}
+
+    nodes = form(start, tmp_path, idle, lambda index: {"node.rack": "aab"[index]})
+    for node in nodes:
+        node.expect_log("partitions_un|too_few_racks|node_down")
+    crash(nodes[1])
+    crash(nodes[2])
+    until(lambda: {"partitions_unavailable", "too_few_racks"} <= set(alarms()), "both alarms are raised", 90, 0.5)
+    assert alarms()["too_few_racks"] == {"racks": 2, "replicas": 3}
+    assert alarms()["partitions_unavailable"]["partitions"] == status(nodes[0])["partitions"]["leaderless"]

@@ -58,6 +58,7 @@ def test_a_queue_is_listed_in_memory_on_disk_and_after_a_restart(broker):
     assert ok(broker, "GET", "/clients/c")["username"] == "ann"
     assert broker.terminate() == 0
     broker.start()
+    assert ok(broker, "GET", "/clients/c")["mqueue_len"] == 595
     check()
     broker.client("c", user="ann", clean=False, props=props)
     check()

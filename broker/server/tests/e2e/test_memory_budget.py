@@ -115,7 +115,7 @@ LARGE_REQUESTS = {
     "sql": lambda: ("PUT", "/configs", sql_rules()),
     "bans": lambda: ("POST", "/banned/bulk", [{"as": "clientid_re", "who": f"{WIDE}{{100}}{n}"} for n in range(100)]),
     "acl_patterns": lambda: ("POST", f"{ACL}/rules/users", acl_rules(1000, WIDE + "{12}")),
-    "acl_import": lambda: ("POST", f"{ACL}/import_rules", acl_rules(150_000)),
+    "acl_import": lambda: ("POST", f"{ACL}/import_rules", {"rules": acl_rules(1)[0]["rules"] * 200_000}),
     "json": lambda: ("POST", f"{ACL}/rules/users", [{"a": 1}] * 350_000),
     "publish": lambda: ("POST", "/publish/bulk", [{"topic": "t", "payload": ""}] * 120_000),
 }

@@ -142,6 +142,7 @@ SLOW = (
     "test_replication_import.py::test_the_copies_return",
     "test_replication_import.py::test_the_directories_of_a_released_cluster_open_whole[defaults]",
     "test_replication_import.py::test_two_recovered_sides",
+    "test_rotation.py::test_a_cluster",
     "test_schema.py",
     "test_streams_scale.py",
 )
@@ -153,6 +154,9 @@ SERIAL = ("test_process.py::test_runs_without_any_configuration", "test_streams_
 
 # No node fails, stops, joins or leaves, so these get a long failover timeout.
 STABLE_CLUSTERS = (
+    "test_cutover.py::test_a_cluster_",
+    "test_emqx_compatibility.py::test_a_cluster_",
+    "test_token_roles.py::test_roles_hold_through_every_node",
     "test_backends.py::test_all_nodes_forget_what_was_said",
     "test_cluster.py::test_everybody_reaches_everybody",
     "test_cluster.py::test_order_of_one_publisher",
@@ -180,6 +184,7 @@ STABLE_CLUSTERS = (
     "test_cluster_management.py::test_a_change_that_a_node_cannot_apply_is_named_or_undone",
     "test_cluster_operations.py::test_proxied_clients_are_listed_and_counted_once_and_can_be_kicked",
     "test_cluster_tls.py::test_nodes_with_certificates_are_one_broker",
+    "test_cluster_traffic.py",
     "test_edge.py::test_in_a_cluster",
     "test_gateway_coap.py::test_across_a_cluster",
     "test_gateway_mqtt_sn.py::test_across_a_cluster",
@@ -187,9 +192,11 @@ STABLE_CLUSTERS = (
     "test_gateway_stomp.py::test_messages_cross_a_cluster",
     "test_quic_balancer.py::test_in_a_cluster",
     "test_refusals.py::test_any_node_finds",
+    "test_access_tables.py::test_in_a_cluster",
     "test_request.py::test_in_a_cluster",
     "test_replication.py::test_a_client_id_has_one_connection_in_the_cluster",
     "test_replication_proxy.py",
+    "test_rotation.py::test_a_cluster",
     "test_rule_engine.py::test_a_rule_sees_a_message_once_per_cluster",
     "test_secrets.py::test_a_forwarded_request_is_checked_again",
     "test_slow_devices.py::test_in_a_cluster",
@@ -213,6 +220,7 @@ CHANGING_CLUSTERS = (
     "test_containers.py::test_the_nodes_of_the_compose_file_form_a_cluster",
     "test_disk.py::test_a_node_with_a_failed_fsync",
     "test_inspection.py::test_inspection_spans_the_cluster_and_admits_a_dead_node",
+    "test_offline_sessions.py::test_imports_reach_their_leaders_and_survive_a_lost_node",
     "test_plugins.py::test_an_install_and_an_upgrade_reach_all_nodes_and_those_that_join_later",
     "test_random_use.py::test_one_seed[three_nodes]",
     "test_random_use.py::test_further_seeds[three_nodes]",

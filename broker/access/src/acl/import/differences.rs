@@ -4,9 +4,10 @@ use crate::acl::pattern::{Level, Pattern};
 use crate::acl::rule::{AclRule, Condition, Effect};
 
 const DENY_BY_NAME: &str = "this rule denies only authenticated users: a client that merely sends \
-    the user name is not denied. Configure `authentication`";
+    the user name is not denied. Authenticate user names, for JWT with `verify_claims`";
 pub(super) const ALLOW_BY_NAME: &str = "here and in all other rules, a user name counts only after \
-    authentication: a client that merely sends one is anonymous. Configure `authentication`";
+    authentication: a client that merely sends one is anonymous. Authenticate user names, for JWT \
+    with `verify_claims`, or use `${clientid}`";
 const DENY_OVERLAP: &str = "a wildcard subscription that overlaps these topics (such as `#`) is \
     refused as a whole";
 const DENY_PLACEHOLDER: &str = "for a client that has no usable value for the placeholder, this \

@@ -76,7 +76,7 @@ pub(crate) struct ClientsQuery {
 /// The order of the list.
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-enum ClientOrder {
+pub(super) enum ClientOrder {
     MqueueLen,
 }
 

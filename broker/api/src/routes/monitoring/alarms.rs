@@ -67,10 +67,13 @@ enum AlarmCode {
     ConfigNotShared,
     Connector,
     ConnectsFailing,
+    CrlExpires,
     DeadLetters,
     DeliveriesFailing,
     Exhook,
     ExhookUnfiltered,
+    FileChanged,
+    FileUnusable,
     GroupMessagesDropped,
     HighCpuUsage,
     HighProcessMemoryUsage,
@@ -82,7 +85,9 @@ enum AlarmCode {
     NodeDown,
     NodeNotReady,
     Other,
+    PartitionsUnavailable,
     PartitionsUnderReplicated,
+    TooFewRacks,
     Plugin,
     PublishesFailing,
     QueueFull,
@@ -114,6 +119,8 @@ impl AlarmCode {
                 | Self::ConfigNotApplied
                 | Self::Connector
                 | Self::Exhook
+                | Self::FileChanged
+                | Self::FileUnusable
                 | Self::Plugin
                 | Self::Source
         )

@@ -73,7 +73,7 @@ pub(crate) struct TopicActivity {
 impl TopicActivity {
     fn new(topic: String, count: u64, last: &TraceEvent) -> Option<Self> {
         let Ok(Packet::Publish(publish)) =
-            Packet::decode(&last.packets, last.version, Side::Server)
+            Packet::decode_lenient(&last.packets, last.version, Side::Server)
         else {
             return None;
         };

@@ -5,6 +5,7 @@ use core::fmt;
 use super::Snapshot;
 use super::scrape::Delta;
 use super::traffic::{Load, Traffic};
+use crate::escape::one_line;
 
 /// The content of one screen.
 pub(super) struct Screen {
@@ -33,7 +34,7 @@ impl Screen {
     pub(super) fn of(before: &Snapshot, now: &Snapshot, traffic: Option<&Traffic>) -> Self {
         let delta = Delta(&before.scrape, &now.scrape);
         let slow = now.slow.iter().map(|row| {
-            let text = |name: &str| row[name].as_str().unwrap_or_default().to_owned();
+            let text = |name: &str| one_line(row[name].as_str().unwrap_or_default());
             let waits = format!("{} ms", row["timespan"]);
             vec![text("clientid"), waits, text("topic")]
         });
@@ -138,7 +139,7 @@ fn latency_row(delta: Delta<'_>, what: &str, name: &str) -> Vec<String> {
 fn traffic_row((name, load): (&str, Load)) -> Vec<String> {
     #[expect(clippy::cast_precision_loss, reason = "it is rounded anyway")]
     let size = format_bytes(load.bytes as f64);
-    vec![name.to_owned(), load.messages.to_string(), size]
+    vec![one_line(name), load.messages.to_string(), size]
 }
 
 fn format_latency(seconds: Option<f64>) -> String {

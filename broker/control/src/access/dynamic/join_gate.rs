@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use cluster_link::NodeId;
 use shard_engine::{
-    Access, AclAction, AclRules, AuthDecision, CredentialKind, Permission, Principal,
+    Access, AclAction, AclRules, AuthDecision, CredentialKind, Permission, Principal, RuleChanges,
 };
 use store_model::UnixMillis;
 use tokio::sync::watch;
@@ -26,7 +26,7 @@ pub struct JoinGate {
 struct Progress {
     /// The nodes whose users, bans and rules have arrived in full.
     sources: BTreeSet<NodeId>,
-    /// When new records last arrived before there was any such node.
+    /// When records last arrived before there was any such node.
     copied_at: Option<Instant>,
     /// Whether the cluster's configuration cannot be applied.
     has_failed: bool,
@@ -65,7 +65,7 @@ impl JoinGate {
         locked(&self.progress).sources.clone()
     }
 
-    /// Records that another node has sent new records.
+    /// Records that another node has sent a batch.
     pub(crate) fn note_progress(&self) {
         let mut progress = locked(&self.progress);
         if progress.sources.is_empty() {
@@ -127,6 +127,10 @@ impl Access for Unavailable {
 
     fn may_filter(&self, principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
         self.0.may_filter(principal, action)
+    }
+
+    fn rule_changes(&self) -> Option<&dyn RuleChanges> {
+        self.0.rule_changes()
     }
 
     fn permits_all(&self) -> bool {

@@ -66,13 +66,17 @@ impl Nodes {
         // subscribers.
         let map = table.map.clone();
         let may_lead = |id| map.as_ref().is_none_or(|map| map.live_node(id).is_some());
+        // The same holds for the last leader of a partition that has no successor.
+        let is_leaderless = map
+            .as_ref()
+            .is_some_and(|map| map.partitions().any(|(_, it)| it.leader.is_none()));
         for (peer, node) in (0..=u8::MAX).map(Peer).zip(&mut table.nodes) {
             if node.state != MemberState::Down || may_lead(node.id) {
                 continue;
             }
             if self.is_removed(node) {
                 info!(code = "node_given_up", node = %node.id, name = %node.name, "A node was removed");
-            } else if node.since.elapsed() >= ABSENCE_MAX {
+            } else if node.since.elapsed() >= ABSENCE_MAX && !is_leaderless {
                 warn!(code = "node_forgotten", node = %node.id, name = %node.name, "A node has been down for too long, and is forgotten");
             } else {
                 continue;

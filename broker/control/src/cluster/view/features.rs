@@ -46,6 +46,12 @@ impl FeaturesView {
         self.level >= FeatureLevel::DEAD_LETTER_QUEUES.0
     }
 
+    /// Whether the level lets topics have control characters.
+    #[must_use]
+    pub const fn has_lenient_packets(&self) -> bool {
+        self.level >= FeatureLevel::LENIENT_PACKETS.0
+    }
+
     pub(super) fn text(&self) -> String {
         let mut text = format!("feature level: {}", self.level);
         let highest = self.nodes.iter().map(|it| it.max_feature_level).max();

@@ -28,6 +28,10 @@ pub struct PartitionsView {
     pub leaderless: usize,
     /// Partitions that cannot commit, and are suspended so that the others go on.
     pub suspended: usize,
+    /// Partitions that are leaderless or suspended.
+    pub unavailable: usize,
+    /// The number of racks, if any is named and they are too few to keep the replicas of a partition apart.
+    pub too_few_racks: Option<usize>,
     /// Partitions with a replica that is not in sync.
     pub under_replicated: usize,
     /// The fewest in-sync replicas that a partition has.
@@ -145,6 +149,10 @@ impl PartitionsView {
             replicas,
             leaderless,
             suspended,
+            unavailable: count(&|it| {
+                it.is_suspended || it.leader.is_none_or(|it| !live.contains(&it.member.node))
+            }),
+            too_few_racks: map.too_few_racks(),
             under_replicated: count(&|it| {
                 it.isr.intersection(live).count() < replicas.min(it.replicas.len())
             }),
@@ -185,6 +193,13 @@ impl PartitionsView {
                 text,
                 "  too few for {} shards: change the partition count to {recommended}",
                 self.shards
+            );
+        }
+        if let Some(racks) = self.too_few_racks {
+            _ = writeln!(
+                text,
+                "  copies share a rack: the nodes are in {racks}, and should be in {}",
+                self.replicas
             );
         }
         if self.suspended > 0 {

@@ -359,7 +359,14 @@ fn dependencies(observation: &Observation<'_>) -> Vec<Condition> {
 }
 
 fn replication(view: &PartitionsView) -> [Condition; 3] {
-    let PartitionsView { count, replicas, in_sync_min, under_replicated, unavailable, .. } = *view;
+    let PartitionsView {
+        count,
+        replicas,
+        in_sync_min,
+        under_replicated,
+        unavailable,
+        ..
+    } = *view;
     let racks = view.too_few_racks.unwrap_or(replicas);
     [
         Condition::new("partitions_under_replicated", State::of(under_replicated > 0), format!("{under_replicated} of {count} partitions are under-replicated; each has at least {in_sync_min} of {replicas} copies in sync"))

@@ -12,6 +12,7 @@ const CRITICAL: &[&str] = &[
     "messages_dropped",
     "mq_full",
     "node_not_ready",
+    "partitions_unavailable",
     "publishes_failing",
     "rule_failing",
     "shard_overloaded",

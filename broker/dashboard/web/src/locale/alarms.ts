@@ -106,6 +106,11 @@ const texts = (args: Alarm["args"]): Record<Exclude<Schemas["AlarmCode"], "other
     t("The node started with outdated data, and catches up by itself. Check whether its disk loses writes."),
   ],
   node_down: [t("Node unreachable"), t("Check the node and the network to it.")],
+  partitions_unavailable: [
+    t("Partitions out of service"),
+    t("{partitions} of {count} partitions are out of service. Start the missing nodes.", args),
+  ],
+  too_few_racks: [t("Too few racks"), t("Copies share a rack. Spread the nodes over {replicas} racks.", args)],
   partitions_under_replicated: [
     t("Partitions under-replicated"),
     args.in_sync &&
@@ -117,6 +122,14 @@ const texts = (args: Alarm["args"]): Record<Exclude<Schemas["AlarmCode"], "other
       ? t("Hours until it expires: {hours_left}.", args)
       : t("It has expired, or will within an hour."),
   ],
+  crl_expires: [
+    t("CRL expiring"),
+    Number(args.hours_left) > 0
+      ? t("Hours until it expires: {hours_left}.", args)
+      : t("It has expired, or will within an hour."),
+  ],
+  file_changed: [t("File changed"), t("Reload the configuration to apply {reason}.", args)],
+  file_unusable: [t("File unusable"), args.reason],
   subscriptions_revoked: [
     t("Subscription revoked"),
     t("Subscriptions that a change of the ACL has revoked: {subscriptions}.", args),

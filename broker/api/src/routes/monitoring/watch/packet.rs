@@ -7,7 +7,7 @@ use serde_json::Value;
 use shard_engine::TraceEvent;
 use utoipa::ToSchema;
 use wire_message::TopicRef;
-use wire_mqtt::{Frame, Packet, PacketId, PacketType, ReasonCode, Side, frame};
+use wire_mqtt::{Frame, Packet, PacketId, PacketType, ReasonCode, Side, frame_lenient};
 
 use crate::request::time;
 
@@ -103,7 +103,7 @@ pub(crate) fn packets(
     };
     let mut rows = Vec::new();
     let mut rest = &event.packets[..];
-    while let Ok(Frame::Whole { size }) = frame(rest, u32::MAX) {
+    while let Ok(Frame::Whole { size }) = frame_lenient(rest, u32::MAX) {
         let (packet, more) = rest.split_at(size as usize);
         rest = more;
         let mut row = TracedPacket {
@@ -116,7 +116,7 @@ pub(crate) fn packets(
             missed: if rows.is_empty() { event.missed } else { 0 },
             ..TracedPacket::default()
         };
-        if let Ok(packet) = Packet::decode(packet, event.version, reader) {
+        if let Ok(packet) = Packet::decode_lenient(packet, event.version, reader) {
             row.describe(&packet, |it| payload.show(it, bytes_max));
         }
         // The packet may carry only a topic alias.
@@ -207,7 +207,11 @@ pub fn packet_line(packet: &Value) -> String {
         "<-"
     };
     let time = field("time").get(11..23).unwrap_or_default();
-    let mut line = format!("{time} {arrow} {} {}", field("clientid"), field("packet"));
+    let client = match field("clientid") {
+        id if id.contains(char::is_control) => id.escape_debug().to_string(),
+        id => id.to_owned(),
+    };
+    let mut line = format!("{time} {arrow} {client} {}", field("packet"));
     for name in [
         "topic",
         "topic_filters",

@@ -27,7 +27,13 @@ const PRIVILEGED_FILES: [&str; 4] = [
 const WITHOUT_FILES: [&str; 2] = ["rule_engine.rules", "schema_registry"];
 
 /// Objects with user-defined field names.
-const FREE_FORM: [&str; 4] = ["body", "filter", "headers", "verify_claims"];
+const FREE_FORM: [&str; 5] = [
+    "body",
+    "claims_contain",
+    "filter",
+    "headers",
+    "verify_claims",
+];
 
 /// A scalar of a setting.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,0 +1,1 @@
+import "../../assets/index-D6E_VizR.js";

@@ -1,1 +1,0 @@
-import "../../assets/index-1_Oz7-mr.js";
