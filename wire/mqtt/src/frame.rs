@@ -78,6 +78,8 @@ pub(crate) fn frame_as<const LENIENT: bool>(
 }
 
 /// Rejects first bytes, other than those of PUBLISH, that are invalid in every version.
+// Not inlined, because that makes framing a PUBLISH slower.
+#[inline(never)]
 fn check_first_byte<const LENIENT: bool>(first_byte: u8) -> Result<(), DecodeError> {
     match PacketType::of(first_byte) {
         None => Err(DecodeError::ReservedType),
