@@ -5,7 +5,7 @@ use wire_message::Table;
 /// The number of sessions at which the table is split. Afterwards, growing rehashes one part at a time.
 const UNSPLIT_MAX: usize = 3584;
 
-const PARTS: usize = 256;
+const PARTS: usize = 128;
 
 /// Session indices. An index is half the size of a key, and listed sessions always exist.
 #[derive(Debug)]
