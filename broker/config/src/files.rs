@@ -40,7 +40,8 @@ mod tests {
         for key in crate::keys() {
             let (parent, name) = key.path.rsplit_once('.').unwrap_or(("", &key.path));
             let is_named = name.trim_end_matches('s').ends_with("file") || name == "path";
-            let is_named = is_named && key.path != "alarms.open_files";
+            let not_paths = ["alarms.open_files", "authentication_settings.watch_files"];
+            let is_named = is_named && !not_paths.contains(&key.path.as_str());
             assert!(!is_named || takes_file(parent, name), "{}", key.path);
         }
     }

@@ -285,7 +285,7 @@ async fn the_level_rises_only_when_every_node_is_up_and_supports_it() {
     }
     cluster.upgrade(&[D]);
     assert_eq!(level_after(&[A, B, C]).await, FeatureLevel::LATEST);
-    assert!(cluster.file(A, "state.json").starts_with(r#"{"format":2,"#));
+    assert!(cluster.file(A, "state.json").starts_with(r#"{"format":3,"#));
 }
 
 #[tokio::test(start_paused = true)]

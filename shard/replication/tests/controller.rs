@@ -162,10 +162,24 @@ fn partitions_are_suspended_after_a_while_and_resumed_in_groups() {
 }
 
 #[test]
+fn a_partition_without_a_leader_delays_no_suspension() {
+    let (map, controller) = (
+        &mut new_map(20, 5),
+        &mut Controller::new(TIMEOUT, Instant::ZERO),
+    );
+    map.raise_level(FeatureLevel::LATEST);
+    let [.., suspended] = [500, 1000, 1500].map(|it| suspended_at(controller, map, 2, it));
+    let leaderless = map.partitions().filter(|(_, it)| it.leader.is_none());
+    let leaderless: BTreeSet<_> = leaderless.map(|(id, _)| id).collect();
+    assert!(!suspended.is_empty() && !leaderless.is_empty());
+    assert!(suspended.is_disjoint(&leaderless));
+}
+
+#[test]
 fn nothing_is_suspended_at_the_first_level_or_if_no_partition_would_gain() {
     for (level, nodes, live) in [
         (FeatureLevel::FIRST, 5, 3),
-        (FeatureLevel::LATEST, 5, 2),
+        (FeatureLevel::SELF_HEALING, 5, 2),
         (FeatureLevel::LATEST, 2, 1),
     ] {
         let (map, controller) = (
