@@ -1,4 +1,4 @@
-//! The key figures of a benchmark, commit by commit.
+//! The key metrics of a benchmark, commit by commit.
 //!
 //! A benchmark is a set of runs and searches. Their scenario identifies the load, and their name
 //! the broker. Only ratios within a benchmark are compared over time, because its machine varies.
@@ -43,12 +43,12 @@ pub struct Benchmark {
 struct Commit {
     id: String,
     started_unix_ms: u64,
-    results: Vec<Figures>,
+    results: Vec<Metrics>,
 }
 
 /// One broker in one scenario: its capacity, and the medians of its rounds.
 #[derive(Debug, Deserialize, Serialize)]
-struct Figures {
+struct Metrics {
     scenario: String,
     broker: String,
     cpu_us_per_message: Option<f64>,
@@ -76,7 +76,7 @@ impl History {
         json + "\n"
     }
 
-    /// Appends the figures of a commit, and removes any that it had before.
+    /// Appends the metrics of a commit, and removes any that it had before.
     pub fn record(&mut self, commit: &str, benchmark: &Benchmark) {
         let keys = distinct(benchmark.runs().map(key)).into_iter();
         self.commits.retain(|it| it.id != commit);
@@ -88,7 +88,7 @@ impl History {
                 .min()
                 .unwrap_or(0),
             results: keys
-                .map(|(scenario, broker)| benchmark.figures(scenario, broker))
+                .map(|(scenario, broker)| benchmark.metrics(scenario, broker))
                 .collect(),
         });
         let excess = self.commits.len().saturating_sub(limits::COMMITS);
@@ -119,10 +119,10 @@ impl Benchmark {
             .find(|it| key(&it.run) == (scenario, broker))
     }
 
-    fn figures(&self, scenario: &str, broker: &str) -> Figures {
+    fn metrics(&self, scenario: &str, broker: &str) -> Metrics {
         let rounds = self.rounds(scenario, broker);
-        let median = |figure: fn(&Stage) -> Option<f64>| {
-            let mut values: Vec<_> = rounds.iter().copied().filter_map(figure).collect();
+        let median = |metric: fn(&Stage) -> Option<f64>| {
+            let mut values: Vec<_> = rounds.iter().copied().filter_map(metric).collect();
             values.sort_by(f64::total_cmp);
             let lower = values[values.len().checked_sub(1)? / 2];
             Some(lower.midpoint(values[values.len() / 2]))
@@ -130,7 +130,7 @@ impl Benchmark {
         let search = self
             .search(scenario, broker)
             .filter(|it| it.limit == Limit::Broker);
-        Figures {
+        Metrics {
             scenario: scenario.to_owned(),
             broker: broker.to_owned(),
             cpu_us_per_message: median(|it| it.broker.as_ref()?.cpu_us_per_message),

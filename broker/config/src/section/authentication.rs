@@ -44,7 +44,7 @@ section! {
         secret: Secret,
         /// Whether the secret is base64-encoded.
         secret_base64_encoded: bool = "false",
-        /// Accept an HMAC secret shorter than 32 bytes. Whoever has one token can search for a short secret offline, and then forge tokens.
+        /// Accept an HMAC secret shorter than 32 bytes. An attacker with one token can search for a short secret offline, and then forge tokens.
         allow_short_secret: bool = "false",
         /// Public key (PEM) that verifies tokens: RSA, ECDSA (P-256, P-384) or Ed25519.
         public_key_file: String = "",

@@ -1,6 +1,6 @@
 //! The page of a benchmark: percentile plots, capacity curves, and ratios by commit.
 
-use super::{Benchmark, Commit, Figures, History, distinct};
+use super::{Benchmark, Commit, History, Metrics, distinct};
 use crate::chart::{Chart, Stroke, percentiles, ratios};
 use crate::document::{Block, Document, Table};
 use crate::histogram;
@@ -10,10 +10,10 @@ use crate::run::Group;
 use crate::search::{Limit, Search, SearchPage};
 use crate::units::{Unit, utc};
 
-type Figure = fn(&Figures) -> Option<f64>;
+type Metric = fn(&Metrics) -> Option<f64>;
 
-/// The figures with a history: name, which ratios are better, and value.
-const FIGURES: [(&str, &str, Figure); 4] = [
+/// The metrics with a history: name, which ratios are better, and value.
+const METRICS: [(&str, &str, Metric); 4] = [
     ("CPU per message", "lower", |it| it.cpu_us_per_message),
     ("Median latency", "lower", |it| it.p50_ns),
     ("p99 latency", "lower", |it| it.p99_ns),
@@ -58,23 +58,23 @@ impl History {
         }
         document.heading("Ratios by commit");
         document.paragraph(format!(
-            "Each ratio is the figure of {subject} divided by that of another broker in the same \
+            "Each ratio is the metric of {subject} divided by that of another broker in the same \
              benchmark. A capacity counts only if the broker was the limit."
         ));
-        let label = |peer: &Figures| format!("{}, {}", peer.broker, peer.scenario);
-        let mut current = Table::new("latest, relative to").columns(FIGURES.map(|it| it.0));
+        let label = |peer: &Metrics| format!("{}, {}", peer.broker, peer.scenario);
+        let mut current = Table::new("latest, relative to").columns(METRICS.map(|it| it.0));
         for peer in &peers {
-            let values = FIGURES.map(|(.., figure)| latest.ratio(subject, peer, figure));
+            let values = METRICS.map(|(.., metric)| latest.ratio(subject, peer, metric));
             current.row(label(peer), values.map(|it| Unit::Ratio.format_option(it)));
         }
         document.table(current);
         let (mut charts, mut tables) = (Vec::new(), Vec::new());
-        for (index, (name, better, figure)) in FIGURES.into_iter().enumerate() {
+        for (index, (name, better, metric)) in METRICS.into_iter().enumerate() {
             let curves = peers.iter().map(|peer| {
                 let values = self
                     .commits
                     .iter()
-                    .map(|it| it.ratio(subject, peer, figure));
+                    .map(|it| it.ratio(subject, peer, metric));
                 (label(peer), values.collect())
             });
             let title = format!("{name}, relative to other brokers; {better} is better");
@@ -82,7 +82,7 @@ impl History {
             let mut table =
                 Table::new("number|commit|measured").columns(peers.iter().copied().map(label));
             for (at, commit) in self.commits.iter().enumerate().rev() {
-                let values = peers.iter().map(|peer| commit.ratio(subject, peer, figure));
+                let values = peers.iter().map(|peer| commit.ratio(subject, peer, metric));
                 let cells = [commit.id.clone(), utc(commit.started_unix_ms)].into_iter();
                 table.row(
                     (at + 1).to_string(),
@@ -100,10 +100,10 @@ impl History {
 
 impl Commit {
     /// The ratio of `subject` to the broker of `peer`, in its scenario.
-    fn ratio(&self, subject: &str, peer: &Figures, figure: Figure) -> Option<f64> {
+    fn ratio(&self, subject: &str, peer: &Metrics, metric: Metric) -> Option<f64> {
         let of = |broker: &str| {
             let mut results = self.results.iter();
-            figure(results.find(|it| it.scenario == peer.scenario && it.broker == broker)?)
+            metric(results.find(|it| it.scenario == peer.scenario && it.broker == broker)?)
         };
         Some(of(subject)? / of(&peer.broker)?).filter(|it| it.is_finite())
     }
@@ -134,7 +134,7 @@ impl Benchmark {
         document.push(Block::Problems(Verdict::Spoiled, "WARNING", warnings));
     }
 
-    fn table(&self, results: &[&Figures]) -> Table {
+    fn table(&self, results: &[&Metrics]) -> Table {
         let mut table = Table::new("broker|rounds|CPU per message|p50|p99|capacity");
         for it in results {
             let search = self.search(&it.scenario, &it.broker);
@@ -151,7 +151,7 @@ impl Benchmark {
     }
 
     /// The percentile plot and the curve of the scenario with this `index` on the page.
-    fn charts(&self, index: usize, results: &[&Figures]) -> Vec<Chart> {
+    fn charts(&self, index: usize, results: &[&Metrics]) -> Vec<Chart> {
         let lines = results.iter().enumerate().filter_map(|(colour, it)| {
             let mut sum = histogram::empty();
             for stage in self.rounds(&it.scenario, &it.broker) {

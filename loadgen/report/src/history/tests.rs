@@ -65,9 +65,9 @@ fn violated_rounds_and_lower_bounds_of_the_capacity_are_not_recorded() {
             capacity_per_s: Some(7.0),
             ..search
         }];
-        let figures = latest.figures("p2p", "A");
+        let metrics = latest.metrics("p2p", "A");
         assert_eq!(
-            (figures.p50_ns, figures.capacity_per_s),
+            (metrics.p50_ns, metrics.capacity_per_s),
             (Some(500.0), expected)
         );
     }

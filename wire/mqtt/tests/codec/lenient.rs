@@ -10,7 +10,7 @@ fn lenient(packet: &[u8]) -> Option<Packet<'_>> {
 }
 
 #[test]
-fn a_tolerated_packet_means_its_well_formed_twin() {
+fn a_tolerated_packet_means_its_well_formed_equivalent() {
     let pairs: [(&[u8], &[u8]); 6] = [
         (b"\x38\x03\0\x01t", b"\x30\x03\0\x01t"),
         (b"\x32\x05\0\x01t\0\0", b"\x32\x05\0\x01t\x80\0"),
@@ -19,13 +19,13 @@ fn a_tolerated_packet_means_its_well_formed_twin() {
         (b"\xaa\x05\0\0\0\x01t", b"\xa2\x05\x80\0\0\x01t"),
         (b"\xc2\0", b"\xc0\0"),
     ];
-    for (malformed, twin) in pairs {
+    for (malformed, equivalent) in pairs {
         let size = u32::try_from(malformed.len()).unwrap();
         assert_eq!(frame_lenient(malformed, 99), Ok(Frame::Whole { size }));
         assert!(from_client(malformed, Version::V311).is_some());
-        let expected = Packet::decode(twin, Version::V311, Side::Server).unwrap();
+        let expected = Packet::decode(equivalent, Version::V311, Side::Server).unwrap();
         assert_eq!(lenient(malformed), Some(expected));
-        assert_eq!(has_zero_packet_id(malformed), twin.contains(&0x80));
+        assert_eq!(has_zero_packet_id(malformed), equivalent.contains(&0x80));
     }
 }
 

@@ -1,0 +1,1 @@
+import "../../assets/index-CjfCu6vC.js";

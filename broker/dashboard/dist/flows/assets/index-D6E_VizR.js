@@ -1,1 +1,0 @@
-import "../../assets/index-D6E_VizR.js";
