@@ -86,6 +86,7 @@ pub enum StartError {
 pub struct Control {
     shared: Arc<Shared>,
     discard_log: Arc<Mutex<DiscardLog>>,
+    sampler: AbortHandle,
     presence: PresenceRecorder,
     /// The tasks that push metrics and spans.
     exporters: Mutex<Vec<AbortHandle>>,
@@ -189,8 +190,8 @@ impl Control {
             tokio::spawn(http::serve(endpoint, cors.guard(router.clone())));
         }
         let discard_log = Arc::default();
-        sampler::start(&shared, &discard_log);
         Self {
+            sampler: sampler::start(&shared, &discard_log),
             presence: PresenceRecorder::start(&shared),
             shared,
             discard_log,
@@ -350,6 +351,12 @@ impl Control {
         if let Some(cluster) = self.shared.cluster.get() {
             cluster.leave().await;
         }
+    }
+
+    /// Stops sampling metrics and evaluating alarms. Call it before a planned stop of the shards, whose silence is then
+    /// no fault.
+    pub fn stop_sampling(&self) {
+        self.sampler.abort();
     }
 
     /// Logs the discards that are not in the log yet. Call it before the shards stop.

@@ -182,6 +182,7 @@ async fn serve(
             let grace = config.shutdown.grace_period.0;
             info!(code = "broker_stopping", signal, grace_s = grace.as_secs_f64(), "Skein is shutting down; a second signal stops it immediately");
             prepare_shutdown(&control, &integration).await;
+            control.stop_sampling();
             let end = Shutdown { stop: &stop, grace, ended: &mut ended, signals: &mut signals };
             end.execute(&control).await
         }

@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::sync::{Arc, Mutex};
 
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::discard_log::DiscardLog;
@@ -18,8 +19,8 @@ use crate::sync::locked;
 const ROLLED_BACK: &str = "the data directory was older than what the cluster has committed, and the node catches up by itself; check whether the disk loses writes";
 
 /// Starts the task.
-pub(crate) fn start(shared: &Arc<Shared>, discard_log: &Arc<Mutex<DiscardLog>>) {
-    tokio::spawn(run(Arc::clone(shared), Arc::clone(discard_log)));
+pub(crate) fn start(shared: &Arc<Shared>, discard_log: &Arc<Mutex<DiscardLog>>) -> AbortHandle {
+    tokio::spawn(run(Arc::clone(shared), Arc::clone(discard_log))).abort_handle()
 }
 
 async fn run(shared: Arc<Shared>, discard_log: Arc<Mutex<DiscardLog>>) {

@@ -58,6 +58,19 @@ def test_a_slow_disk(broker, at_most):
     until(lambda: slow_commits() >= 2, "the slow commits are counted")
 
 
+def test_a_store_that_closes_slowly_raises_no_shard_alarm(broker):
+    tracer = ["strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", "-e", "trace=close", "-e", "signal=none"]
+    tracer += [f"--trace-path={broker.folder}/data/store/records/LOCK", "-e", "inject=close:delay_enter=3000000"]
+    broker.command = lambda: [*tracer, *type(broker).command(broker)]
+    again(broker, True)
+    # From now on, alarms are evaluated every second.
+    broker.get("/api/v5/monitor_current")
+    assert took(broker.terminate) > 3
+    _, stopped, afterwards = broker.log().rpartition("shard_stopped")
+    assert stopped and "broker_stopped" in afterwards
+    assert "shard_silent" not in afterwards
+
+
 def took(work) -> float:
     begin = time.monotonic()
     work()
