@@ -12,6 +12,7 @@ use std::time::Duration;
 use super::harness::{Client, Running, publish, runs_here, settings};
 use shard_runtime::WebSocketTransport;
 use wire_framing::{Compressor, WebSocket, WebSocketSettings};
+use wire_mqtt::Frame;
 
 const REQUEST: &str = "GET /mqtt HTTP/1.1\r\nHost: a\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\
     Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: mqtt\r\n\
@@ -181,24 +182,22 @@ fn messages_that_wait_for_a_slow_client_come_whole_and_in_order() {
     publisher.send(&frame(BINARY, &PINGREQ));
     publisher.expect(&PINGRESP);
     slow.send(&frame(BINARY, &PINGREQ));
-    let mut received = Vec::new();
-    while !received.ends_with(&PINGRESP[2..]) {
-        received.extend(read_message(&mut slow));
-    }
-    // Whole messages may be dropped for a slow client. The rest must be intact and in order.
-    let mut rest = &received[..received.len() - 2];
-    let mut arrived = 0;
-    for packet in &packets {
-        if let Some(behind) = rest.strip_prefix(&packet[..]) {
-            rest = behind;
-            arrived += 1;
+    let (mut received, mut published, mut arrived) = (Vec::new(), packets.iter(), 0);
+    // Queued messages can follow the PINGRESP in the same frame.
+    while !received.starts_with(&PINGRESP[2..]) {
+        match wire_mqtt::frame(&received, u32::MAX).unwrap() {
+            Frame::More { .. } => received.extend(read_message(&mut slow)),
+            Frame::Whole { size } => {
+                let packet: Vec<_> = received.drain(..size as usize).collect();
+                // Whole messages may be dropped for a slow client. The rest must be intact and in order.
+                assert!(
+                    published.any(|it| *it == packet),
+                    "{size} bytes match no later published packet"
+                );
+                arrived += 1;
+            }
         }
     }
-    assert!(
-        rest.is_empty(),
-        "{} bytes match no published packet",
-        rest.len()
-    );
     assert!(arrived > 10, "{arrived}");
     running.finish();
 }
