@@ -172,14 +172,19 @@ impl ClientPool {
             .pending_connects
             .iter()
             .map(|group| u64::from(group.left()));
-        let left = self.groups.iter().map(|group| group.left);
-        let outstanding = counters.backlog + counters.unacknowledged + counters.clears;
+        let mut outstanding = counters.backlog + counters.unacknowledged + counters.clears;
+        for group in self.groups.iter().filter(|group| group.left > 0) {
+            if self.can_continue(group) {
+                outstanding += group.left;
+            } else {
+                outstanding -= group.backlog.len() as u64;
+            }
+        }
         Progress {
             open: counters.transitional
                 + self.returning.len() as u64
                 + outstanding
-                + pending_connects.sum::<u64>()
-                + left.sum::<u64>(),
+                + pending_connects.sum::<u64>(),
             expected: counters.expected,
             delivered: counters.delivered,
             wills_due: counters.wills_due,

@@ -6,6 +6,7 @@ use wire_message::{Instant, Qos};
 use wire_mqtt::{AckKind, ReasonCode, encode_ack};
 
 use super::ClientPool;
+use super::group::GroupState;
 use super::header::Alias;
 use super::member::Phase;
 use super::publisher::{Outgoing, PayloadContext};
@@ -17,6 +18,21 @@ use crate::limits::QUEUED_BYTES_MAX;
 const SEND_CHUNK_BYTES: usize = 64 * 1024;
 
 impl ClientPool {
+    /// Whether a group that is below its message limit has a publisher that can send the rest. One
+    /// that was refused or has lost its connection cannot, so no stage waits for its messages.
+    pub(super) fn can_continue(&self, group: &GroupState) -> bool {
+        let is_connecting = !self.pending_connects.is_empty() || !self.reconnects.is_empty();
+        if group.online == group.share || is_connecting {
+            return true;
+        }
+        let limit = group.settings.as_ref().map_or(0, |settings| settings.limit);
+        let own = &self.publishers[group.publishers as usize..][..group.share as usize];
+        // Publishers finish in order, so a search from the end is short.
+        let mut unfinished = own.iter().rev().filter(|it| it.sequence < limit);
+        group.online > 0
+            && unfinished.any(|it| self.members[it.member as usize].phase == Phase::Ready)
+    }
+
     /// Whether a publisher could send a message now.
     #[inline]
     pub(super) fn can_send(&self, at: usize) -> bool {

@@ -316,6 +316,44 @@ fn refused_clients_are_counted_and_end_nothing() {
 }
 
 #[test]
+fn a_stage_does_not_wait_for_the_messages_of_a_refused_publisher() {
+    for load in ["rate = 100", "window = 2"] {
+        let text = format!(
+            r#"
+            name = "refused"
+            [[group]]
+            name = "devices"
+            clients = 3
+            publish = {{ topic = "x", qos = 1, limit = 5, {load} }}
+            [[stage]]
+            name = "connect"
+            do = [{{ verb = "connect", groups = ["devices"] }}]
+            until = "sent"
+            [[stage]]
+            name = "publish"
+            do = [{{ verb = "publish", groups = ["devices"] }}]
+            until = "sent"
+            [[stage]]
+            name = "disconnect"
+            do = [{{ verb = "disconnect", groups = ["devices"] }}]
+            until = "sent"
+            "#
+        );
+        // With three workers, one has no publisher online.
+        for workers in [1, 3] {
+            let plan = loadgen_plan::file::parse(&text, &options(), 1.0).expect("valid file");
+            let mut world = World::new(plan, workers);
+            world.broker.refuses = [1].into();
+            let violation = "1 client never became ready: refused, failed or timed out";
+            assert_eq!(world.run().violations, [violation]);
+            assert_eq!(world.tally.messages.acknowledged, 10);
+            let took = world.took.values().sum::<Duration>();
+            assert!(took < Duration::from_secs(1), "{load}: {:?}", world.took);
+        }
+    }
+}
+
+#[test]
 fn a_broker_that_refuses_all_subscriptions_is_a_violation_though_nothing_is_lost() {
     for refusals in [false, true] {
         let allow = Allow {
