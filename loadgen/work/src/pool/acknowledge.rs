@@ -51,7 +51,10 @@ impl ClientPool {
                 send_ack(AckKind::Pubcomp, ReasonCode::Success);
             }
             AckKind::Pubcomp => {
-                self.finish(local, packet_id, WaitsFor::Pubcomp, reason, now);
+                // PUBREC has accepted the message, so it must arrive. Packet Identifier Not Found
+                // is the normal answer to a PUBREL that is repeated after a reconnect.
+                let accepted = ReasonCode::Success;
+                self.finish(local, packet_id, WaitsFor::Pubcomp, accepted, now);
             }
         }
     }

@@ -237,13 +237,13 @@ impl Broker {
                 );
             }
             Packet::Pubrel(ack) => {
-                self.session(client)
-                    .unreleased
-                    .remove(&ack.packet_id.value());
-                self.send(
-                    client,
-                    &Packet::Pubcomp(Ack::new(ack.packet_id, ReasonCode::Success)),
-                );
+                let unreleased = &mut self.session(client).unreleased;
+                let reason = if unreleased.remove(&ack.packet_id.value()) {
+                    ReasonCode::Success
+                } else {
+                    ReasonCode::PacketIdentifierNotFound
+                };
+                self.send(client, &Packet::Pubcomp(Ack::new(ack.packet_id, reason)));
             }
             Packet::Disconnect(disconnect) => {
                 let forget = disconnect.properties.session_expiry_interval_s == Some(0);

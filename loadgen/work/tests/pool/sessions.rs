@@ -67,6 +67,15 @@ fn nothing_is_lost_for_sessions_that_persist() {
 }
 
 #[test]
+fn the_answer_to_a_repeated_pubrel_is_not_a_refusal() {
+    let mut world = World::new(churning(Qos::ExactlyOnce, true, true, &[1]), 1);
+    // Long enough for disconnects to cut off some PUBCOMP packets.
+    world.latency = Duration::from_millis(10);
+    assert_eq!(world.run().violations, Vec::<String>::new());
+    assert_eq!(world.tally.messages.refused, 0);
+}
+
+#[test]
 fn a_refused_reconnect_is_retried_until_the_queue_is_delivered() {
     let mut world = World::new(churning(Qos::AtLeastOnce, true, true, &[0]), 2);
     for stage in 0..3 {
