@@ -18,6 +18,10 @@ PATH="$PATH:$TOOLS/nextest/bin"
 
 export ROOT PATH CARGO_TARGET_DIR TOOLS
 
+workspace_version() {
+    sed -n '/^\[workspace.package\]/,/^$/s/^version = "\(.*\)"$/\1/p' "$ROOT/Cargo.toml"
+}
+
 # The version of a package in Cargo.lock.
 locked_version() {
     sed -n "/^name = \"$1\"$/{n;s/^version = \"\(.*\)\"$/\1/p}" "$ROOT/Cargo.lock"
@@ -25,7 +29,7 @@ locked_version() {
 
 # Where `setup` puts the RocksDB that it compiles from source.
 source_rocksdb() {
-    printf '%s\n' "$TOOLS/rocksdb/$(locked_version librocksdb-sys)"
+    printf '%s\n' "$TOOLS/rocksdb/$(locked_version librocksdb-sys)${CARGO_BUILD_TARGET:+-$CARGO_BUILD_TARGET}"
 }
 
 host_triple() {

@@ -15,7 +15,7 @@ format() {
 }
 
 scripts() {
-    shellcheck --external-sources scripts/*.sh scripts/{setup,run,generate,test,test-cluster,tune-host,dev-certs,package} \
+    shellcheck --external-sources scripts/*.sh scripts/{setup,run,generate,test,test-cluster,tune-host,dev-certs,package,release} \
         scripts/{unity-cxx,rustc-wrapper,previous-release,guest/build} broker/server/package/debian/{postinst,prerm,postrm} \
         perf/brokers/install .ci/run
     "$PYTHON" -m ruff check --no-cache
@@ -261,7 +261,23 @@ timing() {
 # The packages are installed and used, the Debian package in a virtual machine.
 packages() {
     build_programs
-    pytest -m packages "$E2E"
+    pytest -m packages -k 'not test_release.py' "$E2E"
+}
+
+# The files of a release are complete, and those for arm64 work under emulation.
+release() {
+    # shellcheck source-path=SCRIPTDIR source=arm64.sh
+    source "$ROOT/scripts/arm64.sh"
+    if ! can_cross_compile; then
+        say "release left out: it needs Debian for x86-64"
+        return
+    fi
+    local folder=$CARGO_TARGET_DIR/test-release
+    scripts/setup release
+    with_arm64_emulation true || fail "emulating arm64 needs Linux 6.7 or newer, with user namespaces"
+    rm -rf "$folder"
+    SKEIN_PACKAGE_FAST=1 scripts/release "$folder"
+    SKEIN_RELEASE=$folder with_arm64_emulation "$PYTHON" -m pytest --durations 10 "$E2E/test_release.py"
 }
 
 # The dashboard's pages in a browser.

@@ -147,7 +147,7 @@ SLOW = (
     "test_streams_scale.py",
 )
 
-PACKAGES = ("test_guest", "test_installed.py", "test_package")
+PACKAGES = ("test_guest", "test_installed.py", "test_package", "test_release.py")
 
 # These bind a fixed port or print measurements.
 SERIAL = ("test_process.py::test_runs_without_any_configuration", "test_streams_scale.py")
