@@ -1,6 +1,7 @@
 //! `perf scale`: projects the resources of a large fleet from unit costs measured on this machine.
 
 mod access;
+mod logs;
 mod measured;
 mod model;
 mod page;
@@ -11,7 +12,7 @@ mod workloads;
 use std::fs;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use crate::machine::Machine;
@@ -41,13 +42,19 @@ pub(crate) struct ScaleOptions {
     memory: u32,
     #[command(flatten)]
     sizes: Sizes,
+    /// Run only the replicated fleet's messages, for a profiler, and project nothing
+    #[arg(long, conflicts_with = "out")]
+    fleet_load: bool,
     /// Output file [default: standard output]
     #[arg(long)]
     out: Option<PathBuf>,
 }
 
-/// Measures, and writes the page.
+/// Measures, and writes the page. After a failure, the page has the columns that were completed.
 pub(crate) fn run(options: &ScaleOptions) -> Result<()> {
+    if options.fleet_load {
+        return measured::run_fleet_load(&options.sizes);
+    }
     let fleet = Fleet {
         devices: options.devices.into(),
         messages_per_s: options.messages.into(),
@@ -63,5 +70,7 @@ pub(crate) fn run(options: &ScaleOptions) -> Result<()> {
         }
         None => print!("{page}"),
     }
+    let failures = measured.failures.join("\n");
+    ensure!(failures.is_empty(), "the page is incomplete:\n{failures}");
     Ok(())
 }

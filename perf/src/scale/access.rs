@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 use loadgen_report::units::float;
 
+use super::logs::keeping_logs;
 use crate::bench::{Bench, skein};
 use crate::build::BROKER;
 use crate::metrics::Metrics;
@@ -64,9 +65,9 @@ pub(super) fn allow(
 /// The size of a user and its rules in the store's table files.
 pub(super) fn disk_bytes(bench: &Bench, records: u32) -> Result<f64> {
     let config = format!("{AUTHENTICATION}{AUTHORIZATION}store.memory_bytes = 8MB");
-    let nodes = [bench.start(&skein(&config)?)?];
-    let grow = |devices| -> Result<f64> {
-        enrol(bench, &nodes, devices)?;
+    let mut nodes = [bench.start(&skein(&config)?)?];
+    let mut grow = |devices| -> Result<f64> {
+        keeping_logs(&mut nodes, |nodes| enrol(bench, nodes, devices))?;
         nodes[0].settle();
         Ok(float(table_bytes(
             &nodes[0].log_path().with_file_name("data"),

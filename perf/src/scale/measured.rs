@@ -9,8 +9,9 @@ use clap::{Args, value_parser};
 use wire_message::Qos;
 
 use super::access::{self, AUTHENTICATION, AUTHORIZATION};
+use super::logs::keeping_logs;
 use super::model::{Costs, REPLICAS};
-use super::series::{Series, shard_time};
+use super::series::{Series, sample, shard_time};
 use super::{state, workloads};
 use crate::adapter::{self, Transport};
 use crate::bench::{Bench, concurrently, skein};
@@ -20,7 +21,7 @@ use crate::cluster::forwarding::{Cost, loopback_bytes};
 use crate::cluster::nodes::Nodes;
 use crate::command;
 use crate::compare::measure_once;
-use crate::fleet::sample::{Sample, SystemCalls};
+use crate::fleet::sample::Sample;
 use crate::fleet::threads::{SHARDS, Threads};
 use crate::fleet::workload::Workload;
 use crate::gate::connection;
@@ -32,8 +33,15 @@ use crate::replication::sessions::{CONNECTED, connected};
 const PAIRS_KEEP_ALIVE_S: f64 = 300.0;
 const FLEET_KEEP_ALIVE_S: f64 = 60.0;
 
+/// An EMQX process hibernates after 15 s without traffic, and EMQ's clients had a message every 90 s.
+/// The measured clients have one every few seconds, so their timeout is shorter.
+const EMQX_AWAKE: f64 = 15.0 / 90.0;
+const EMQX_IDLE_TIMEOUT: &str = "500ms";
+
 const PING_CLIENTS: u32 = 600;
-const PING_ROUNDS: u32 = 10;
+const PING_ROUNDS: u32 = 20;
+
+const FIRST_LOAD_S: u32 = 4;
 
 /// Nodes that share their cores must not take each other for failed or overloaded.
 const SHARED_CORES: &str = "
@@ -45,11 +53,14 @@ overload_protection.enable = false
 /// The size of the measurements.
 #[derive(Clone, Debug, Args)]
 pub(super) struct Sizes {
-    /// Measured message rates of EMQ's workload; this machine must sustain at least two
-    #[arg(long, value_delimiter = ',', default_value = "3000,6000,12000", value_parser = value_parser!(u32).range(100..))]
-    rates: Vec<u32>,
-    /// The same for the replicated fleet
+    /// Measured message rates of EMQ's workload, per node; this machine must sustain at least two
     #[arg(long, value_delimiter = ',', default_value = "1500,3000,6000", value_parser = value_parser!(u32).range(100..))]
+    rates: Vec<u32>,
+    /// The same for EMQX, whose projected nodes are more and so have lower rates
+    #[arg(long, value_delimiter = ',', default_value = "800,1600,2400", value_parser = value_parser!(u32).range(100..))]
+    emqx_rates: Vec<u32>,
+    /// The same for the replicated fleet, on three nodes together
+    #[arg(long, value_delimiter = ',', default_value = "2000,4000,6000,8000", value_parser = value_parser!(u32).range(100..))]
     fleet_rates: Vec<u32>,
     /// Shards of each measured node, and schedulers of EMQX
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u32).range(1..=64))]
@@ -74,14 +85,16 @@ pub(super) struct Measured {
     pub(super) ping_link_bytes: f64,
     /// A user and its ACL rules on each node's disk.
     pub(super) access_bytes: f64,
+    /// The errors of the measurements whose columns are missing.
+    pub(super) failures: Vec<String>,
 }
 
 type Connect = fn(SocketAddr, &str) -> Result<Client>;
 
 impl Measured {
-    /// Runs all measurements.
+    /// Runs all measurements. Fails only for those that every column needs.
     pub(super) fn take(sizes: &Sizes) -> Result<Self> {
-        for rates in [&sizes.rates, &sizes.fleet_rates] {
+        for rates in [&sizes.rates, &sizes.emqx_rates, &sizes.fleet_rates] {
             ensure!(
                 rates.len() >= 2 && rates.is_sorted_by(|a, b| a < b),
                 "give at least two rates in ascending order, not {rates:?}"
@@ -92,7 +105,10 @@ impl Measured {
         let socket_bytes = connection(bench.programs.path(BROKER)?, &bench.interrupt)?.kernel_bytes;
         eprintln!("state on every node");
         let ([filter_bytes, status_bytes], access_bytes) = concurrently(
-            || state::remote(bench, &small_cluster(bench, 2, "")?.running, sizes.records),
+            || {
+                let nodes = &mut small_cluster(bench, 2, "")?.running;
+                keeping_logs(nodes, |nodes| state::remote(bench, nodes, sizes.records))
+            },
             || access::disk_bytes(bench, sizes.records),
         )?;
         measured.access_bytes = access_bytes;
@@ -103,9 +119,7 @@ impl Measured {
             filter_bytes: filter_bytes / 2.0,
             ..Costs::default()
         };
-        measured.add_skein_pairs(bench, sizes, pairs.clone())?;
-        measured.add_emqx_pairs(bench, sizes, pairs)?;
-        let mut fleet = Costs {
+        let fleet = Costs {
             title: "Fleet, TCP",
             is_replicated: true,
             keep_alive_s: FLEET_KEEP_ALIVE_S,
@@ -114,21 +128,25 @@ impl Measured {
             status_bytes,
             ..Costs::default()
         };
-        measured.add_fleet_messages(bench, sizes, &mut fleet)?;
-        measured.add_fleet_sessions(bench, &mut fleet)?;
-        measured.fleet = by_transport(bench, sizes.seconds, fleet)?.into();
+        let outcomes = [
+            measured.add_fleet(bench, sizes, fleet),
+            measured.add_skein_pairs(bench, sizes, pairs.clone()),
+            measured.add_emqx_pairs(bench, sizes, pairs),
+        ];
+        let errors = outcomes.into_iter().filter_map(Result::err);
+        measured.failures = errors.map(|it| format!("{it:#}")).collect();
         Ok(measured)
     }
 
     fn add_skein_pairs(&mut self, bench: &Bench, sizes: &Sizes, mut costs: Costs) -> Result<()> {
-        {
-            let nodes = small_cluster(bench, REPLICAS, "")?;
-            costs.ping_us = ping(&nodes.running, Client::connect)?.cpu_us;
-            costs.session_bytes = connected(&nodes.running, connect_and_publish, &bench.interrupt)?;
-        }
+        keeping_logs(&mut small_cluster(bench, REPLICAS, "")?.running, |nodes| {
+            costs.ping_us = ping(nodes, Client::connect)?.cpu_us;
+            costs.session_bytes = connected(nodes, connect_and_publish, &bench.interrupt)?;
+            Ok(())
+        })?;
         for (title, count) in [("Skein", 1), ("Skein, pairs across nodes", 2)] {
             let mut nodes = cluster(bench, count, sizes.shards, "")?;
-            let series = sizes.pairs(bench, title, &mut nodes.running)?;
+            let series = sizes.pairs(bench, title, &sizes.rates, &mut nodes.running)?;
             self.pairs.push(Costs {
                 title,
                 shard: series.shard(),
@@ -151,58 +169,71 @@ impl Measured {
         };
         adapter.set_variable("ERL_ZFLAGS", format!("+S {0}:{0}", sizes.shards));
         // Each slope needs a new process, which has no freed memory to reuse.
-        let start = || Running::broker(&adapter, &found.program, &bench.interrupt).map(|it| [it]);
-        costs.title = "EMQX";
-        let mut nodes = start()?;
-        (costs.filter_bytes, costs.session_bytes) = concurrently(
-            || Ok(state::route(bench, &start()?, sizes.records)? / 2.0),
-            || connected(&start()?, connect_and_publish, &bench.interrupt),
+        let start = |idle_timeout| {
+            let mut adapter = adapter.clone();
+            adapter.set_variable("EMQX_MQTT__IDLE_TIMEOUT", idle_timeout);
+            Running::broker(&adapter, &found.program, &bench.interrupt).map(|it| [it])
+        };
+        let session = |idle_timeout| {
+            keeping_logs(&mut start(idle_timeout)?, |nodes| {
+                connected(nodes, connect_and_publish, &bench.interrupt)
+            })
+        };
+        let route = |nodes: &mut [Running]| state::route(bench, nodes, sizes.records);
+        let (route, (awake, asleep)) = concurrently(
+            || keeping_logs(&mut start(EMQX_IDLE_TIMEOUT)?, route),
+            || Ok((session("1h")?, session(EMQX_IDLE_TIMEOUT)?)),
         )?;
-        costs.ping_us = ping(&nodes, Client::connect)?.cpu_us;
-        let series = sizes.pairs(bench, costs.title, &mut nodes)?;
+        eprintln!(
+            "EMQX: {awake:.0} B per session, {asleep:.0} B if it hibernates, {route:.0} B per route"
+        );
+        costs.title = "EMQX";
+        costs.filter_bytes = route / 2.0;
+        costs.session_bytes = EMQX_AWAKE * awake + (1.0 - EMQX_AWAKE) * asleep;
+        let mut nodes = start(EMQX_IDLE_TIMEOUT)?;
+        costs.ping_us = keeping_logs(&mut nodes, |nodes| ping(nodes, Client::connect))?.cpu_us;
+        let series = sizes.pairs(bench, costs.title, &sizes.emqx_rates, &mut nodes)?;
         costs.shard = series.shard();
         self.pairs.push(costs);
         self.series.push(series);
         Ok(())
     }
 
-    fn add_fleet_messages(
-        &mut self,
-        bench: &Bench,
-        sizes: &Sizes,
-        costs: &mut Costs,
-    ) -> Result<()> {
-        let (rates, shards) = (&sizes.fleet_rates, sizes.shards);
-        let config = [AUTHENTICATION, AUTHORIZATION].concat();
-        let start = |count| {
-            let mut nodes = cluster(bench, count, shards, &config)?;
-            for node in &mut nodes.running {
-                access::use_login_listener(node);
-            }
-            access::enrol(bench, &nodes.running, 0..workloads::DEVICES).map(|()| nodes)
-        };
-        let load = |rate| workloads::fleet(Workload::open_loop, rate, sizes.seconds);
-        let single = Sample::take(
-            bench,
-            load(rates[0])?,
-            &mut start(1)?.running,
-            SystemCalls::Skip,
+    fn add_fleet(&mut self, bench: &Bench, sizes: &Sizes, mut costs: Costs) -> Result<()> {
+        let client_bytes = sizes.fleet_cluster(bench, 1)?.1.network_bytes;
+        keeping_logs(
+            &mut sizes.fleet_cluster(bench, REPLICAS)?.0.running,
+            |nodes| {
+                let rates = &sizes.fleet_rates;
+                let load = |rate| workloads::fleet(Workload::open_loop, rate, sizes.seconds);
+                let series = Series::take(bench, costs.title, (nodes, sizes.shards), rates, load)?;
+                // A large cluster has little to batch on each connection, like this one at its lowest rate.
+                self.message_link_bytes = series.samples[0].network_bytes - client_bytes;
+                (costs.shard, costs.serial_us) = (series.shard(), serial_us(&series, REPLICAS));
+                self.series.push(series);
+                let load = workloads::fleet(Workload::closed_loop, rates[0], 2 * sizes.seconds)?;
+                costs.serial_us.extend(store_us(bench, nodes, load)?);
+                Ok(())
+            },
         )?;
-        let nodes = &mut start(REPLICAS)?.running;
-        let series = Series::take(bench, costs.title, (nodes, shards), rates, load)?;
-        // A large cluster has little to batch on each connection, like this one at its lowest rate.
-        self.message_link_bytes = series.samples[0].network_bytes - single.network_bytes;
-        costs.shard = series.shard();
-        costs.serial_us = serial_us(&series, REPLICAS);
-        let load = workloads::fleet(Workload::closed_loop, rates[0], 2 * sizes.seconds)?;
-        costs.serial_us.extend(store_us(bench, nodes, load)?);
-        self.series.push(series);
+        keeping_logs(
+            &mut small_cluster(bench, REPLICAS, AUTHORIZATION)?.running,
+            |nodes| self.add_fleet_sessions(bench, nodes, &mut costs),
+        )?;
+        eprintln!("{costs:?}");
+        self.fleet.push(costs.clone());
+        self.fleet
+            .extend(by_transport(bench, sizes.seconds, &costs)?);
         Ok(())
     }
 
-    fn add_fleet_sessions(&mut self, bench: &Bench, costs: &mut Costs) -> Result<()> {
+    fn add_fleet_sessions(
+        &mut self,
+        bench: &Bench,
+        nodes: &[Running],
+        costs: &mut Costs,
+    ) -> Result<()> {
         eprintln!("replicated sessions");
-        let nodes = &small_cluster(bench, REPLICAS, AUTHORIZATION)?.running;
         // Only the connection of a replicated session is proxied to another node.
         let (local, proxied) = (ping(nodes, Client::connect)?, ping(nodes, Client::resume)?);
         costs.ping_us = proxied.cpu_us;
@@ -215,10 +246,54 @@ impl Measured {
 }
 
 impl Sizes {
-    fn pairs(&self, bench: &Bench, title: &'static str, nodes: &mut [Running]) -> Result<Series> {
+    fn pairs(
+        &self,
+        bench: &Bench,
+        title: &'static str,
+        rates: &[u32],
+        nodes: &mut [Running],
+    ) -> Result<Series> {
         let load = |rate| Ok(workloads::pairs(rate, self.seconds));
-        Series::take(bench, title, (nodes, self.shards), &self.rates, load)
+        let count = u32::try_from(nodes.len())?;
+        let rates: Vec<_> = rates.iter().map(|it| it.saturating_mul(count)).collect();
+        keeping_logs(nodes, |nodes| {
+            Series::take(bench, title, (nodes, self.shards), &rates, load)
+        })
     }
+
+    /// Nodes that have the fleet's users and rules, and have served it once. A first load also pays
+    /// for the end of the import, and for tables and buffers that grow only once.
+    fn fleet_cluster<'a>(&self, bench: &'a Bench, count: u32) -> Result<(Nodes<'a>, Sample)> {
+        let config = [AUTHENTICATION, AUTHORIZATION].concat();
+        let mut nodes = cluster(bench, count, self.shards, &config)?;
+        let first = keeping_logs(&mut nodes.running, |nodes| {
+            nodes.iter_mut().for_each(access::use_login_listener);
+            access::enrol(bench, nodes, 0..workloads::DEVICES)?;
+            let load = workloads::fleet(Workload::open_loop, self.fleet_rates[0], FIRST_LOAD_S)?;
+            sample(
+                bench,
+                &format!("First load of {count} node(s)"),
+                load,
+                nodes,
+            )
+        })?;
+        Ok((nodes, first))
+    }
+}
+
+/// Runs the fleet at each rate, and prints the time of each kind of thread.
+pub(super) fn run_fleet_load(sizes: &Sizes) -> Result<()> {
+    let bench = &Bench::new(&[BROKER, GENERATOR])?;
+    let (mut nodes, _) = sizes.fleet_cluster(bench, REPLICAS)?;
+    keeping_logs(&mut nodes.running, |nodes| {
+        let pids = nodes.iter().flat_map(Running::pids);
+        let pids: Vec<_> = pids.map(|it| it.to_string()).collect();
+        println!("process IDs: {}", pids.join(","));
+        sizes.fleet_rates.iter().try_for_each(|&rate| {
+            let load = workloads::fleet(Workload::open_loop, rate, sizes.seconds)?;
+            sample(bench, "Fleet", load, nodes).map(drop)
+        })
+    })
 }
 
 /// Nodes with the store's writer threads of a large machine.
@@ -288,9 +363,11 @@ fn store_us(bench: &Bench, nodes: &mut [Running], load: Load) -> Result<Vec<(Str
         .args(["19", "-p"])
         .args(Threads::read(&pids).ids("store"));
     command::run(&mut renice, Duration::from_mins(1), &bench.interrupt)?;
-    let sample = Sample::take(bench, load, nodes, SystemCalls::Skip)?;
-    let (rate, group) = (sample.messages_per_s, f64::from(REPLICAS) / sample.syncs);
-    eprintln!("saturated store: {rate:.0} messages per second, {group:.0} per sync");
+    let sample = sample(bench, "Saturated store", load, nodes)?;
+    eprintln!(
+        "{:.0} messages per sync",
+        f64::from(REPLICAS) / sample.syncs
+    );
     let busiest = |name| sample.threads.pool(name).busiest * f64::from(REPLICAS);
     // The writer waits for its pool.
     let waiting = |name| {
@@ -306,8 +383,8 @@ fn store_us(bench: &Bench, nodes: &mut [Running], load: Load) -> Result<Vec<(Str
         .collect())
 }
 
-/// The costs over TCP, and with what TLS and QUIC add to a connection and to an unbatched message.
-fn by_transport(bench: &Bench, seconds: u32, tcp: Costs) -> Result<[Costs; 3]> {
+/// The costs over TCP, plus what TLS and QUIC add to a connection and to an unbatched message.
+fn by_transport(bench: &Bench, seconds: u32, tcp: &Costs) -> Result<[Costs; 2]> {
     let measure = |transport: Option<Transport>, idle| -> Result<(f64, f64)> {
         let bytes = measure_once(bench, "skein", idle, seconds)?;
         let broker = bench.start(&adapter::load("skein")?)?;
@@ -315,7 +392,8 @@ fn by_transport(bench: &Bench, seconds: u32, tcp: Costs) -> Result<[Costs; 3]> {
         let flags = transport.map_or(String::new(), |it| it.arguments().join(" "));
         let load = Load::timed(&format!("p2p -V 4 -q 1 -r 3000 {flags}"), seconds);
         let load = load.at(broker.listener(transport)?).pinned();
-        Ok((bytes, Cost::measure(bench, &load, &mut [broker])?.cpu_us))
+        let cost = keeping_logs(&mut [broker], |nodes| Cost::measure(bench, &load, nodes))?;
+        Ok((bytes, cost.cpu_us))
     };
     let (tcp_bytes, tcp_us) = measure(None, "idle")?;
     let over = |title, transport, idle| -> Result<Costs> {
@@ -332,5 +410,5 @@ fn by_transport(bench: &Bench, seconds: u32, tcp: Costs) -> Result<[Costs; 3]> {
     let mut quic = over("Fleet, QUIC", Transport::Quic, "idle-quic")?;
     // Its connections share sockets.
     quic.socket_bytes = 0.0;
-    Ok([tcp, tls, quic])
+    Ok([tls, quic])
 }

@@ -30,6 +30,11 @@ pub(super) fn write(fleet: Fleet, measured: &Measured, machine: &Machine) -> Str
         fleet.shards(),
         Bytes.format(fleet.memory_bytes)
     ));
+    for failure in &measured.failures {
+        page.paragraph(format!(
+            "Columns are missing, because a measurement failed: {failure}"
+        ));
+    }
     page.heading("EMQ's workload");
     page.table(pairs(fleet, &measured.pairs));
     page.heading("A replicated fleet");
@@ -71,6 +76,9 @@ impl<'a> Columns<'a> {
         });
         columns.sized_row("Rate of the busiest shard", |it, nodes| {
             PerSecond.format(it.shard_share(nodes) * fleet.messages_per_s)
+        });
+        columns.sized_row("Its CPU usage", |it, nodes| {
+            Share.format(it.shard_utilization(nodes))
         });
         columns
     }
@@ -163,7 +171,7 @@ fn unit_costs(fleet: Fleet, costs: &[Costs]) -> Table {
 
 fn samples(all: &[Series]) -> Table {
     let mut table = Table::new(
-        "Sample|Shards|Rate per shard|CPU usage of a shard|Fitted|All threads, per message",
+        "Sample|Shards|Rate per shard|CPU usage of a shard|Fitted|All threads, per message|Cores used",
     );
     for series in all {
         for sample in &series.samples {
@@ -174,6 +182,10 @@ fn samples(all: &[Series]) -> Table {
                 Share.format(rate * shard_time(&sample.threads) / 1e6),
                 Share.format(series.shard().utilization(rate)),
                 Microseconds.format(sample.threads.total()),
+                format!(
+                    "{:.2}",
+                    sample.threads.total() * sample.messages_per_s / 1e6
+                ),
             ];
             table.row(series.title, cells);
         }

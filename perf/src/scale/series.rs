@@ -61,15 +61,8 @@ impl Series {
     ) -> Result<Self> {
         let mut samples = Vec::new();
         for &rate in rates {
-            nodes.iter().for_each(Running::settle);
-            let sample = Sample::take(bench, load(rate)?, nodes, SystemCalls::Skip);
-            let sample = sample.with_context(|| {
-                let logs: Vec<_> = nodes.iter().map(Running::log_tail).collect();
-                format!("{}\n{title} at {rate} messages per second", logs.join("\n"))
-            })?;
-            let (delivered, time) = (sample.messages_per_s, sample.threads.total());
-            eprintln!("{title}: {delivered:.0} of {rate} messages per second, {time:.1} µs each");
-            if delivered < SUSTAINED * f64::from(rate) {
+            let sample = sample(bench, &format!("{title} at {rate}/s"), load(rate)?, nodes)?;
+            if sample.messages_per_s < SUSTAINED * f64::from(rate) {
                 break;
             }
             samples.push(sample);
@@ -97,6 +90,31 @@ impl Series {
         line.fixed_us_per_s /= f64::from(self.shards);
         line
     }
+}
+
+/// Takes a sample, and prints it at once, so that a later failure does not lose it.
+pub(super) fn sample(
+    bench: &Bench,
+    title: &str,
+    load: Load,
+    nodes: &mut [Running],
+) -> Result<Sample> {
+    nodes.iter().for_each(Running::settle);
+    let sample = Sample::take(bench, load, nodes, SystemCalls::Skip).context(title.to_owned())?;
+    let (rate, threads) = (sample.messages_per_s, &sample.threads);
+    let pools = threads
+        .pools()
+        .into_iter()
+        .map(|name| (name, threads.pool(name).total));
+    let busy = pools.filter(|it| it.1 >= 0.01);
+    let times: Vec<_> = busy
+        .map(|(name, time)| format!("{name} {time:.2}"))
+        .collect();
+    eprintln!(
+        "{title}: {rate:.0} messages per second; µs per message: {}",
+        times.join(", ")
+    );
+    Ok(sample)
 }
 
 /// The time of the threads that multiply with the cores: Skein's shards, or all of EMQX.

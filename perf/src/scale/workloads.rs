@@ -8,7 +8,8 @@ use crate::fleet::workload::{Sessions, Variant, Workload};
 use crate::load::Load;
 
 /// Clients are assigned round robin, so an odd number puts every pair on both of two nodes.
-const PAIRS: u32 = 2_001;
+/// With this many, a connection is idle for over a second between two messages.
+const PAIRS: u32 = 8_001;
 
 /// The generator reopens a closed loop's window after a second, so one message of each device must take less.
 pub(super) const DEVICES: u32 = 2_000;
@@ -41,7 +42,8 @@ publish = {{ topic = "bench/${{i}}/${{r}}-${{s}}", qos = 1, size = 256, rate = {
     );
     Load {
         scenario: Some(text),
-        ..Load::new("run", seconds)
+        // With one source address, the kernel would search long for free ports.
+        ..Load::new("run --source 127.0.1.1-127.0.1.10", seconds)
     }
 }
 
