@@ -16,14 +16,16 @@ from programs import STALL_S, Generator, api, broker_metric, memory, number, she
 
 POLL_S = 5
 PROGRESS_S = 60
-HOLD_S = 30
+WARNINGS_SHOWN = 30
+BEGAN = time.monotonic()
 
 
 class Checks:
     """Prints each count, and remembers the wrong ones."""
 
-    def __init__(self) -> None:
+    def __init__(self, status: Callable[[], str]) -> None:
         self.failed: list[str] = []
+        self._status = status
 
     def equal(self, what: str, found: object, expected: object) -> None:
         print(f"  {what}: {found}" + ("" if found == expected else f", FAILED: expected {expected}"))
@@ -47,7 +49,7 @@ class Checks:
             if found == expected:
                 break
             if now > shown + PROGRESS_S:
-                print(f"    {what}, so far: {found}")
+                print(f"    {elapsed()} {what}, so far: {found}; {self._status()}")
                 shown = now
             time.sleep(POLL_S)
         self.equal(what, found, expected)
@@ -58,7 +60,8 @@ class Run:
 
     def __init__(self, clients: int, keep_alive_s: int) -> None:
         self.clients, self.dropping, self.staying = clients, range(clients // 10), range(clients // 10, clients)
-        self.checks = Checks()
+        self.checks = Checks(self._status)
+        self.keep_alive_s = keep_alive_s
         self.pid = unit("MainPID")
         wills.subscribe()
         self.empty = memory()
@@ -70,11 +73,6 @@ class Run:
         self._await_generator("connections", self.clients + 1)
         self.checks.reaches("all subscribed", lambda: self.generator.is_in("hold"), True)
         print(f"  connects refused and repeated: {self.generator.metric('connections_refused_total')}")
-
-    def hold(self) -> None:
-        time.sleep(HOLD_S)
-        self.checks.reaches("pings, up to one per device", lambda: min(pings(), self.clients), self.clients)
-        print(f"  pings: {pings()}")
         self._await_broker(self.clients)
 
     def broadcast(self) -> None:
@@ -84,7 +82,7 @@ class Run:
 
     def list_clients(self) -> None:
         listed: list[int] = []
-        cursor = ""
+        cursor, shown = "", 0
         while True:
             page = api(f"/api/v5/clients?conn_state=connected&limit=10000{cursor}")
             # Parsing all of the JSON would take longer than the listing.
@@ -92,8 +90,21 @@ class Run:
             meta = json.loads(b"{" + page[page.rindex(b'"meta":') :])["meta"]
             if not meta["hasnext"]:
                 break
+            if len(listed) // 100_000 > shown:
+                shown += 1
+                print(f"    {elapsed()} devices listed, so far: {len(listed)}")
             cursor = f"&cursor={quote(meta['cursor'])}"
         self.checks.each_once("devices listed", listed, range(self.clients))
+        self._await_broker(self.clients)
+
+    def hold(self) -> None:
+        """Waits for as many pings as devices. Those of the earlier phases count."""
+        # The first ping can take longer than a stall.
+        while pings() == 0 and time.monotonic() < BEGAN + self.keep_alive_s:
+            print(f"    {elapsed()} no ping is due yet")
+            time.sleep(PROGRESS_S)
+        self.checks.reaches("pings, up to the number of devices", lambda: min(pings(), self.clients), self.clients)
+        self._await_generator("connections_lost_total", 0)
         self._await_broker(self.clients)
 
     def drop(self) -> None:
@@ -106,7 +117,9 @@ class Run:
 
     def stop(self) -> None:
         self.checks.equal("same process as at the start", unit("MainPID") == self.pid, True)
+        print(f"  {self._status()}")
         shell("systemctl stop skein")
+        print(f"    {elapsed()} stopped")
         self.checks.equal("result of the service", unit("Result"), "success")
         self._await_generator("connections", 0)
         report = self.generator.finish()
@@ -122,6 +135,14 @@ class Run:
         shell("systemctl start skein")
         self.checks.each_once("wills published by the stop", wills.drain(), self.staying)
 
+    def _status(self) -> str:
+        try:
+            refused, lost = (self.generator.metric(f"connections_{it}_total") for it in ("refused", "lost"))
+            available = number(Path("/proc/meminfo").read_text(), "MemAvailable") >> 10
+            return f"{refused} refused, {lost} lost, {pings()} pings, {available} MiB available"
+        except (OSError, HTTPException, LookupError) as error:
+            return f"no status: {error}"
+
     def _await_generator(self, name: str, expected: int) -> None:
         self.checks.reaches(f"loadgen_{name}", lambda: self.generator.metric(name), expected)
 
@@ -133,6 +154,17 @@ class Run:
             print(f"  {name}: {used / 2**20:.1f} MiB, {(used - self.empty[name]) // devices} B more per device")
 
 
+def elapsed() -> str:
+    return f"[{time.monotonic() - BEGAN:.0f} s]"
+
+
+def print_new_warnings() -> None:
+    lines = shell("journalctl -q -u skein -o cat -p warning --cursor-file cursor || true").splitlines()
+    for line in lines[:WARNINGS_SHOWN]:
+        print(f"    broker: {line}")
+    print(f"  warnings of the broker: {len(lines)}")
+
+
 def pings() -> int:
     return broker_metric("mqtt_packets_pingreq_received_total")
 
@@ -142,16 +174,17 @@ def queued_wills() -> int:
 
 
 def main() -> int:
-    run, began = Run(int(sys.argv[1]), int(sys.argv[2])), time.monotonic()
-    for phase in (run.connect, run.hold, run.broadcast, run.list_clients, run.drop, run.stop, run.restart):
-        print(f"[{time.monotonic() - began:.0f} s] {phase.__name__}")
+    run = Run(int(sys.argv[1]), int(sys.argv[2]))
+    for phase in (run.connect, run.broadcast, run.list_clients, run.hold, run.drop, run.stop, run.restart):
+        print(f"{elapsed()} {phase.__name__}")
         try:
             phase()
         except Exception:  # noqa: BLE001 - The connections took long to make, so the other phases still run.
             traceback.print_exc()
             run.checks.failed.append(phase.__name__)
-    print(f"[{time.monotonic() - began:.0f} s] warnings of the broker and the kernel")
-    print(shell("journalctl -u skein -o cat -p warning -n 60; dmesg | grep -iE 'TCP:|out of memory' | tail"))
+        print_new_warnings()
+    print(f"{elapsed()} warnings of the kernel")
+    print(shell("dmesg | grep -iE 'TCP:|out of memory' | tail"))
     print("The order of silent shards and of the stop:")
     print(shell("journalctl -u skein -o short-precise | grep -E 'shard_silent|(shard|broker)_stop' | tail -n 40"))
     print(f"FAILED: {'; '.join(run.checks.failed)}" if run.checks.failed else "ok")
