@@ -11,6 +11,15 @@ can_cross_compile() {
     [ "$(uname -m)" = x86_64 ] && grep --quiet '^ID=debian$' /etc/os-release
 }
 
+has_arm64_target() {
+    [ -f "$(compgen -G "$(rustc --print target-libdir --target "$ARM64_TARGET")/libstd-*.rlib")" ]
+}
+
+# Where the standard library is if the toolchain lacks it.
+arm64_rust() {
+    printf '%s\n' "$TOOLS/arm64/rust-$(rustc --version | cut -d' ' -f2)"
+}
+
 # Makes this shell build for arm64.
 use_arm64() {
     export CARGO_BUILD_TARGET=$ARM64_TARGET CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc
@@ -18,6 +27,10 @@ use_arm64() {
     export CC=aarch64-linux-gnu-gcc CXX=aarch64-linux-gnu-g++ AR=aarch64-linux-gnu-ar HOST_CC=cc HOST_CXX=c++
     export PKG_CONFIG_SYSROOT_DIR=$ARM64_ROOT PKG_CONFIG_LIBDIR=$ARM64_ROOT/usr/lib/aarch64-linux-gnu/pkgconfig
     unset ROCKSDB_LIB_DIR PKG_CONFIG_PATH
+    if ! has_arm64_target; then
+        RUSTFLAGS="${RUSTFLAGS:-} --sysroot=$(arm64_rust)"
+        export RUSTFLAGS
+    fi
 }
 
 # Unpacks the current libraries, with as much of a dpkg database as `dpkg-query` and `dpkg-shlibdeps` read. Needs servers.sh.
@@ -51,10 +64,28 @@ unpack_arm64_libraries() (
     ls >"$ARM64_ROOT/.version"
 )
 
+# The standard library must be of the compiler's own version, of which conda-forge may have only the source.
 ensure_arm64_rust() (
     cd "$ROOT" || exit
-    [ -d "$(rustc --print target-libdir --target "$ARM64_TARGET")" ] || rustup target add "$ARM64_TARGET" ||
-        fail "Rust lacks the target $ARM64_TARGET, and rustup could not add it"
+    folder=$(arm64_rust)
+    if has_arm64_target || [ -d "$folder" ]; then
+        return 0
+    fi
+    if ! has micromamba; then
+        rustup target add "$ARM64_TARGET" || fail "Rust lacks the target $ARM64_TARGET, and rustup could not add it"
+        return 0
+    fi
+    say "compiling Rust's standard library for arm64, once"
+    work=$(mktemp -d "$folder.XXXXXX")
+    trap 'rm -rf "$work"' EXIT
+    micromamba create --quiet --yes --no-deps --prefix "$work/source" --override-channels --channel conda-forge \
+        "rust-src==${folder##*/rust-}" >/dev/null || fail "micromamba could not install Rust's source; run: rustup target add $ARM64_TARGET"
+    use_arm64
+    RUSTC_BOOTSTRAP=1 RUSTFLAGS='-Zforce-unstable-if-unmarked -Cembed-bitcode=yes --cap-lints=allow' \
+        cargo build --quiet --locked --release --features backtrace,panic-unwind --target-dir "$work/target" \
+        --manifest-path "$work/source/lib/rustlib/src/rust/library/sysroot/Cargo.toml"
+    install -D -m 644 -t "$work/new/lib/rustlib/$ARM64_TARGET/lib" "$work/target/$ARM64_TARGET"/release/deps/*.rlib
+    mv --no-target-directory "$work/new" "$folder"
 )
 
 # Runs a command in which arm64 programs start under qemu-user, as the broker's worker processes must. The handler is

@@ -31,6 +31,7 @@ jobs:
               apt-get update -qq
               DEBIAN_FRONTEND=noninteractive apt-get upgrade -y -qq
               git config --global safe.directory /skein
+              rustup target add aarch64-unknown-linux-gnu
               scripts/release'
       # v4.6.2
       - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02

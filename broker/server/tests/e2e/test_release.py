@@ -56,7 +56,8 @@ def unpack_image(release: Path, machine: str, root: Path) -> dict:
     """Returns the image's configuration."""
     with tarfile.open(release / f"skein-{VERSION}-image-{ARCHITECTURES[machine]}.tar.gz") as archive:
         (manifest,) = json.load(archive.extractfile("manifest.json"))
-        assert [tag.rsplit("/")[-1] for tag in manifest["RepoTags"]] == [f"skein:{VERSION}"]
+        # Docker's full name for `skein`; it would not find `localhost/skein`.
+        assert manifest["RepoTags"] == [f"docker.io/library/skein:{VERSION}"]
         root.mkdir()
         for layer in manifest["Layers"]:
             archive.extract(layer, root.parent)
