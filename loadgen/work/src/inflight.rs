@@ -28,6 +28,8 @@ pub(crate) struct Sent {
     pub(crate) sequence: u32,
     packet_id: u16,
     pub(crate) waits_for: WaitsFor,
+    /// Whether its PUBREL was retransmitted after a reconnect.
+    pub(crate) is_pubrel_repeated: bool,
     pub(crate) intended: Instant,
     pub(crate) at: Instant,
 }
@@ -97,12 +99,20 @@ impl Inflight {
             sequence,
             packet_id,
             waits_for,
+            is_pubrel_repeated: false,
             intended,
             at,
         };
         self.sent.push_back(sent);
         self.open += 1;
         sent.packet_id()
+    }
+
+    /// Records that the pending PUBREL packets are retransmitted.
+    pub(crate) fn repeat_pubrels(&mut self) {
+        for sent in &mut self.sent {
+            sent.is_pubrel_repeated = sent.waits_for == WaitsFor::Pubcomp;
+        }
     }
 
     /// Handles PUBREC. Returns whether it was expected.

@@ -51,10 +51,7 @@ impl ClientPool {
                 send_ack(AckKind::Pubcomp, ReasonCode::Success);
             }
             AckKind::Pubcomp => {
-                // PUBREC has accepted the message, so it must arrive. Packet Identifier Not Found
-                // is the normal answer to a PUBREL that is repeated after a reconnect.
-                let accepted = ReasonCode::Success;
-                self.finish(local, packet_id, WaitsFor::Pubcomp, accepted, now);
+                self.finish(local, packet_id, WaitsFor::Pubcomp, reason, now);
             }
         }
     }
@@ -76,6 +73,11 @@ impl ClientPool {
             inflight.finish_oldest()?
         } else {
             inflight.finish(packet_id, waits_for)?
+        };
+        let reason = match reason {
+            // The first PUBREL has arrived, and only its PUBCOMP was cut off.
+            ReasonCode::PacketIdentifierNotFound if sent.is_pubrel_repeated => ReasonCode::Success,
+            _ => reason,
         };
         self.record_acknowledged(at, &sent, 1, reason, now);
         Some(sent)

@@ -19,7 +19,7 @@ const SEND_CHUNK_BYTES: usize = 64 * 1024;
 
 impl ClientPool {
     /// Whether a group that is below its message limit has a publisher that can send the rest. One
-    /// that was refused or has lost its connection cannot, so no stage waits for its messages.
+    /// that was refused or has lost its connection cannot.
     pub(super) fn can_continue(&self, group: &GroupState) -> bool {
         let is_connecting = !self.pending_connects.is_empty() || !self.reconnects.is_empty();
         if group.online == group.share || is_connecting {
@@ -264,10 +264,11 @@ impl ClientPool {
     /// \[v5 4.4.0-1\], \[v311 4.4.0-1\].
     pub(super) fn retransmit(&mut self, at: u32, now: Instant, out: &mut Out) {
         let at = at as usize;
-        let Some(inflight) = &self.publishers[at].inflight else {
+        let version = self.groups[usize::from(self.publishers[at].group)].version;
+        let Some(inflight) = &mut self.publishers[at].inflight else {
             return;
         };
-        let version = self.groups[usize::from(self.publishers[at].group)].version;
+        inflight.repeat_pubrels();
         for sent in inflight.iter().collect::<Vec<_>>() {
             let packet_id = sent.packet_id();
             if sent.waits_for == WaitsFor::Pubcomp {

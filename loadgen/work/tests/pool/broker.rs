@@ -83,6 +83,8 @@ pub(crate) struct Broker {
     pub(crate) refuses: BTreeSet<u32>,
     /// Whether it refuses all subscriptions.
     pub(crate) refuses_subscriptions: bool,
+    /// Whether it answers each PUBREL as if it did not know the message.
+    pub(crate) forgets_packet_ids: bool,
     pub(crate) pings: u64,
 }
 
@@ -107,6 +109,7 @@ impl Broker {
             maximum_qos: Qos::ExactlyOnce,
             refuses: BTreeSet::new(),
             refuses_subscriptions: false,
+            forgets_packet_ids: false,
             pings: 0,
         }
     }
@@ -238,7 +241,8 @@ impl Broker {
             }
             Packet::Pubrel(ack) => {
                 let unreleased = &mut self.session(client).unreleased;
-                let reason = if unreleased.remove(&ack.packet_id.value()) {
+                let is_known = unreleased.remove(&ack.packet_id.value());
+                let reason = if is_known && !self.forgets_packet_ids {
                     ReasonCode::Success
                 } else {
                     ReasonCode::PacketIdentifierNotFound

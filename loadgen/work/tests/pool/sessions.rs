@@ -76,6 +76,15 @@ fn the_answer_to_a_repeated_pubrel_is_not_a_refusal() {
 }
 
 #[test]
+fn the_same_answer_to_a_first_pubrel_is_a_refusal() {
+    let mut world = World::new(churning(Qos::ExactlyOnce, true, true, &[]), 1);
+    world.broker.forgets_packet_ids = true;
+    world.run();
+    assert!(world.tally.messages.refused > 0);
+    assert_eq!(world.tally.messages.acknowledged, 0);
+}
+
+#[test]
 fn a_refused_reconnect_is_retried_until_the_queue_is_delivered() {
     let mut world = World::new(churning(Qos::AtLeastOnce, true, true, &[0]), 2);
     for stage in 0..3 {
