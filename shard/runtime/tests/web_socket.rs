@@ -182,7 +182,7 @@ fn messages_that_wait_for_a_slow_client_come_whole_and_in_order() {
     publisher.send(&frame(BINARY, &PINGREQ));
     publisher.expect(&PINGRESP);
     slow.send(&frame(BINARY, &PINGREQ));
-    let (mut received, mut published, mut arrived) = (Vec::new(), packets.iter(), 0);
+    let (mut received, mut expected, mut arrived) = (Vec::new(), packets.iter(), 0);
     // Queued messages can follow the PINGRESP in the same frame.
     while !received.starts_with(&PINGRESP[2..]) {
         match wire_mqtt::frame(&received, u32::MAX).unwrap() {
@@ -191,7 +191,7 @@ fn messages_that_wait_for_a_slow_client_come_whole_and_in_order() {
                 let packet: Vec<_> = received.drain(..size as usize).collect();
                 // Whole messages may be dropped for a slow client. The rest must be intact and in order.
                 assert!(
-                    published.any(|it| *it == packet),
+                    expected.any(|it| *it == packet),
                     "{size} bytes match no later published packet"
                 );
                 arrived += 1;

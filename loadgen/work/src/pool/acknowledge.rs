@@ -74,10 +74,11 @@ impl ClientPool {
         } else {
             inflight.finish(packet_id, waits_for)?
         };
-        let reason = match reason {
+        let reason = if sent.is_pubrel_repeated && reason == ReasonCode::PacketIdentifierNotFound {
             // The first PUBREL has arrived, and only its PUBCOMP was cut off.
-            ReasonCode::PacketIdentifierNotFound if sent.is_pubrel_repeated => ReasonCode::Success,
-            _ => reason,
+            ReasonCode::Success
+        } else {
+            reason
         };
         self.record_acknowledged(at, &sent, 1, reason, now);
         Some(sent)
