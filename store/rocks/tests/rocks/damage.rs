@@ -183,7 +183,9 @@ fn merge(store: &Store, port: &mut Port, copies: &Path) {
     let mut sequence = 0;
     until("the tables are merged", || {
         sequence += 1;
-        let next = batch(sequence, vec![enqueue(10_000 + sequence, &[7], 0)]);
+        // The keys enclose those of the damaged file. Compaction moves files that do not overlap without reading them.
+        let entries = [999, 10_000 + sequence].map(|number| enqueue(number, &[7], 0));
+        let next = batch(sequence, entries.into());
         port.submit(next).expect("the ring has room");
         // Each checkpoint flushes an SST file, which eventually triggers compaction.
         _ = store.checkpoint(&copies.join(sequence.to_string()));
