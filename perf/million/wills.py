@@ -1,6 +1,7 @@
 """A persistent MQTT 5.0 session that collects the wills, and so can count them after the broker's restart."""
 
 import socket
+import time
 from collections.abc import Iterator
 
 from programs import STALL_S
@@ -13,6 +14,8 @@ SUBACK = b"\x90\x04\x00\x01\x00\x01"
 PUBLISH_END = b"\x32\x0d\x00\x08gone/end\x00\x02\x00"
 DISCONNECT = b"\xe0\x00"
 PUBLISH_TYPE = 3
+SERVER_BUSY = 0x89
+RETRY_S = 5
 
 
 def subscribe() -> None:
@@ -42,10 +45,18 @@ def drain() -> list[int]:
 
 
 def _connect() -> socket.socket:
-    connection = socket.create_connection(("127.0.0.1", 1883), timeout=STALL_S)
-    connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    connection.sendall(CONNECT)
-    return connection
+    """Tries again while overload protection refuses new clients, as it may after many resets."""
+    for _ in range(STALL_S // RETRY_S):
+        connection = socket.create_connection(("127.0.0.1", 1883), timeout=STALL_S)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection.sendall(CONNECT)
+        # The fourth byte of the CONNACK is its reason code.
+        if connection.recv(4, socket.MSG_PEEK)[3:] != bytes([SERVER_BUSY]):
+            return connection
+        connection.close()
+        print("    the wills' subscriber is refused with Server busy, and tries again")
+        time.sleep(RETRY_S)
+    raise ConnectionError(f"the broker has refused the wills' subscriber for {STALL_S} s")
 
 
 def _disconnect(connection: socket.socket) -> None:
