@@ -159,13 +159,16 @@ impl Running {
     /// Waits until the broker has written nothing for `quiet`. Skein preallocates its write-ahead
     /// log after startup, which would otherwise count towards a measurement.
     pub(crate) fn await_quiet(&self, quiet: Duration, timeout: Duration) -> Result<()> {
+        /// An idle broker's threads wake each other with writes of eight bytes.
+        const WAKE_UP_BYTES: f64 = 64.0;
         let path = format!("/proc/{}/io", self.pid()?);
         let (mut last, mut since) = (0.0, Instant::now());
         self.interrupt.wait_for("startup work", timeout, || {
             let written = Metrics::read(&path)?.value("wchar:")?;
-            if written > last {
-                (last, since) = (written, Instant::now());
+            if written > last + WAKE_UP_BYTES {
+                since = Instant::now();
             }
+            last = written;
             Ok((since.elapsed() >= quiet).then_some(()))
         })
     }
