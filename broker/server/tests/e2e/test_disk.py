@@ -19,12 +19,17 @@ pytestmark = pytest.mark.skein
 WAIT_MAX = "5s"
 
 
+def inject(broker, system_call, fault, files):
+    """From the next start on, strace injects `fault` into a system call; if `files` are named, only for those data files."""
+    tracer = ["strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", "-e", f"trace={system_call}", "-e", "signal=none"]
+    tracer += [f"--trace-path={broker.folder}/data/{file}" for file in files]
+    broker.command = lambda: [*tracer, "-e", f"inject={system_call}:{fault}", *type(broker).command(broker)]
+
+
 def syncs(broker, fault, database=None):
     """From its next start on the broker's syncs meet `fault`, as strace calls it: all, or those of the logs of `database`."""
-    tracer = ["strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync", "-e", "signal=none"]
-    if database:
-        tracer += [f"--trace-path={broker.folder}/data/{database}/{number:06}.log" for number in range(200)]
-    broker.command = lambda: [*tracer, "-e", f"inject=fdatasync:{fault}", *type(broker).command(broker)]
+    logs = [f"{database}/{number:06}.log" for number in range(200)] if database else []
+    inject(broker, "fdatasync", fault, logs)
 
 
 def test_a_slow_disk(broker, at_most):
@@ -59,9 +64,7 @@ def test_a_slow_disk(broker, at_most):
 
 
 def test_a_store_that_closes_slowly_raises_no_shard_alarm(broker):
-    tracer = ["strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", "-e", "trace=close", "-e", "signal=none"]
-    tracer += [f"--trace-path={broker.folder}/data/store/records/LOCK", "-e", "inject=close:delay_enter=3000000"]
-    broker.command = lambda: [*tracer, *type(broker).command(broker)]
+    inject(broker, "close", "delay_enter=3000000", ["store/records/LOCK"])
     again(broker, True)
     # From now on, alarms are evaluated every second.
     broker.get("/api/v5/monitor_current")
