@@ -1,4 +1,4 @@
-//! Collects the manual: the guide, its translations, and the files that they link to.
+//! Collects the built application and the manual: the guide, its translations, and the files that they link to.
 //!
 //! Files of `broker/docs` keep their paths below that folder, and all others go below `source`. Links are rewritten to match.
 
@@ -9,6 +9,8 @@ use std::{env, fs, io};
 
 /// The repository, from this crate. Other paths are relative to it.
 const ROOT: &str = "../..";
+
+const DIST: &str = "broker/dashboard/dist";
 
 const DOCS: &str = "broker/docs";
 
@@ -21,28 +23,57 @@ const PAGES_AND_IMAGES: [&str; 3] = ["md", "png", "svg"];
 /// What is included of a linked folder, where a user may also have build output or keys.
 const EXAMPLES: [&str; 5] = ["json", "md", "rs", "ts", "yml"];
 
+/// The name and content of each file.
+type Files = Vec<(PathBuf, Vec<u8>)>;
+
 fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
+    embed(&out, "dist", application()?)?;
+    embed(&out, "manual", manual()?)?;
+    Ok(())
+}
+
+/// Writes `{table}.rs`, a slice of names and contents.
+fn embed(out: &Path, table: &str, files: Files) -> io::Result<()> {
+    let mut entries = Vec::new();
+    for (name, content) in files {
+        let name = name.display().to_string();
+        let copy = format!("{table}-{}", entries.len());
+        fs::write(out.join(&copy), content)?;
+        entries.push(format!("({name:?}, include_bytes!({copy:?}))"));
+    }
+    let source = format!("&[{}]", entries.join(",\n"));
+    fs::write(out.join(format!("{table}.rs")), source)
+}
+
+#[expect(clippy::disallowed_methods, reason = "a build script reads files")]
+fn application() -> Result<Files, Box<dyn Error>> {
+    let folder = Path::new(DIST);
+    println!("cargo::rerun-if-changed={}", on_disk(folder).display());
+    let mut files = Files::new();
+    for path in files_below(folder, |_| true)? {
+        files.push((path.strip_prefix(folder)?.into(), fs::read(on_disk(&path))?));
+    }
+    Ok(files)
+}
+
+fn manual() -> Result<Files, Box<dyn Error>> {
     let mut pending = Vec::new();
     for folder in GUIDES.map(Path::new) {
         println!("cargo::rerun-if-changed={}", on_disk(folder).display());
-        pending.extend(files_below(folder, &["md"])?);
+        pending.extend(files_below(folder, |it| has_extension(it, &["md"]))?);
     }
-    let (mut seen, mut entries) = (BTreeSet::new(), Vec::new());
+    let (mut seen, mut files) = (BTreeSet::new(), Files::new());
     while let Some(path) = pending.pop() {
         if !seen.insert(path.clone()) {
             continue;
         }
         println!("cargo::rerun-if-changed={}", on_disk(&path).display());
-        let name = name_of(&path).display().to_string();
         let content = content_of(&path, &mut pending);
         let content = content.map_err(|error| format!("{}: {error}", path.display()))?;
-        let copy = format!("manual-{}", entries.len());
-        fs::write(out.join(&copy), content)?;
-        entries.push(format!("({name:?}, include_bytes!({copy:?}))"));
+        files.push((name_of(&path), content));
     }
-    fs::write(out.join("manual.rs"), format!("&[{}]", entries.join(",\n")))?;
-    Ok(())
+    Ok(files)
 }
 
 /// What the manual has for a file or a folder. Adds the targets of its links to `linked`.
@@ -50,7 +81,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 fn content_of(path: &Path, linked: &mut Vec<PathBuf>) -> io::Result<Vec<u8>> {
     if on_disk(path).is_dir() {
         let mut lines = vec![format!("# `{}`\n\n", path.display())];
-        for file in files_below(path, &EXAMPLES)? {
+        for file in files_below(path, |it| has_extension(it, &EXAMPLES))? {
             lines.push(format!("- [`{0}`]({0})\n", link_between(path, &file)));
             linked.push(file);
         }
@@ -120,7 +151,7 @@ fn link_between(page: &Path, target: &Path) -> String {
 }
 
 /// Sorted, so that the build is reproducible.
-fn files_below(folder: &Path, extensions: &[&str]) -> io::Result<BTreeSet<PathBuf>> {
+fn files_below(folder: &Path, is_wanted: fn(&Path) -> bool) -> io::Result<BTreeSet<PathBuf>> {
     let mut files = BTreeSet::new();
     for entry in fs::read_dir(on_disk(folder))? {
         let entry = entry?;
@@ -130,8 +161,8 @@ fn files_below(folder: &Path, extensions: &[&str]) -> io::Result<BTreeSet<PathBu
         }
         let path = folder.join(name);
         if entry.file_type()?.is_dir() {
-            files.extend(files_below(&path, extensions)?);
-        } else if has_extension(&path, extensions) {
+            files.extend(files_below(&path, is_wanted)?);
+        } else if is_wanted(&path) {
             files.insert(path);
         }
     }

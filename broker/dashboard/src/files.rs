@@ -11,7 +11,6 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, he
 use axum::response::{IntoResponse as _, Response};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use rust_embed::Embed;
 use tokio::sync::OnceCell;
 
 use crate::manual::{MANUAL, searched_pages};
@@ -37,16 +36,12 @@ const SECURITY: [(&str, &str); 6] = [
     ("x-frame-options", "DENY"),
 ];
 
-#[derive(Embed)]
-#[folder = "dist"]
-struct Dist;
+/// The path and content of each file in `dist`.
+static DIST: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/dist.rs"));
 
 static FILES: LazyLock<Files> = LazyLock::new(|| {
-    let file = |name: Cow<'static, str>| {
-        let bytes = Bytes::from_owner(Dist::get(&name)?.data);
-        Some((name, File::new(bytes)))
-    };
-    Files(Dist::iter().filter_map(file).collect())
+    let file = |&(name, bytes)| (Cow::Borrowed(name), File::new(Bytes::from_static(bytes)));
+    Files(DIST.iter().map(file).collect())
 });
 
 /// Apart from [`FILES`], so that it takes no memory until it is read.
