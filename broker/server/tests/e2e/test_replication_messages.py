@@ -1,4 +1,4 @@
-"""Delayed messages, shared subscriptions and publishes of the REST API, on three real processes."""
+"""Delayed and retained messages, shared subscriptions and publishes of the REST API, on three real processes."""
 
 import json
 import signal
@@ -9,7 +9,17 @@ import pytest
 import wire
 from bridges import republish, rule
 from broker import until
-from replicated import client_led_by, collect, connect, form, lose, store_session, suspend, wait_until_serving
+from replicated import (
+    client_led_by,
+    collect,
+    connect,
+    form,
+    lose,
+    store_session,
+    suspend,
+    wait_until_replicated,
+    wait_until_serving,
+)
 
 pytestmark = pytest.mark.skein
 
@@ -96,3 +106,27 @@ def test_a_new_leader_runs_the_rules_for_a_repeated_qos2_publish(start, tmp_path
     subscriber = connect(survivor, "subscriber")
     assert sorted(subscriber.payloads(2)) == [b"input", b"output"]
     subscriber.quiet()
+
+
+def test_a_resumed_node_does_not_bring_back_old_retained_values(start, tmp_path, idle):
+    survivor, victim, _ = nodes = form(start, tmp_path, idle)
+    direct, proxied = (client_led_by(nodes, victim, it) for it in ("direct", "proxied"))
+    old = {direct: connect(victim, direct), proxied: connect(survivor, proxied), "clean": victim.client("clean")}
+    patient = victim.client("patient")
+    # A pause in the middle of a turn counts as a long turn.
+    victim.expect_log("shard_overloaded")
+    suspend(victim)
+    try:
+        for name, client in old.items():
+            client.send(wire.publish(f"state/{name}", "old", 1, 1, retain=True))
+        patient.send(wire.publish("state/patient", "new", 1, 1, retain=True))
+        for name in old:
+            client = survivor.client(name) if name == "clean" else connect(survivor, name)
+            assert client.publish(f"state/{name}", "new", 1, retain=True).code < 0x80
+    finally:
+        victim.process.send_signal(signal.SIGCONT)
+    assert patient.expect(wire.PUBACK, 40).code < 0x80
+    wait_until_replicated(nodes)
+    reader = survivor.client("reader")
+    reader.subscribe(*((f"state/{name}", 0) for name in old))
+    assert reader.payloads(3) == [b"new"] * 3

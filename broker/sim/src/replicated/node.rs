@@ -59,6 +59,8 @@ pub(super) struct Node {
     pub(super) action: Action,
     pub(super) shards: Vec<Shard>,
     pub(super) paused_until: Instant,
+    /// The start of a pause that the shards have not noticed yet.
+    paused_since: Option<Instant>,
     pub(super) disk_stalled_until: Instant,
     /// How long a slow store takes to complete what it has been given.
     pub(super) disk_latency: Duration,
@@ -109,6 +111,7 @@ impl Node {
             machine: Machine::boot(start, settings, &replication, context.now),
             shards: (0..shards).map(|_| Shard::default()).collect(),
             paused_until: Instant::ZERO,
+            paused_since: None,
             disk_stalled_until: Instant::ZERO,
             disk_latency: Duration::ZERO,
             disk_busy_since: None,
@@ -141,6 +144,20 @@ impl Node {
             peers,
             map: self.map,
         }
+    }
+
+    /// Whether the process runs now. If it resumes, tells the shards of the pause, as their runtime does.
+    pub(super) fn poll_running(&mut self, now: Instant) -> bool {
+        if now < self.paused_until {
+            self.paused_since.get_or_insert(now);
+            return false;
+        }
+        if let Some(since) = self.paused_since.take() {
+            for engine in &mut self.machine.engines {
+                engine.paused(now.since(since), now);
+            }
+        }
+        true
     }
 
     /// Whether its store advances now.

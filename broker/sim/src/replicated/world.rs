@@ -316,7 +316,7 @@ impl World {
                     .reload(host.process.member.node, node.machine.image());
                 *slot = Some(node);
             }
-            if slot.as_ref().is_some_and(|it| now >= it.paused_until) {
+            if slot.as_mut().is_some_and(|it| it.poll_running(now)) {
                 self.network.responsive.push(host.process);
             }
         }

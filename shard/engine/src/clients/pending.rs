@@ -138,6 +138,8 @@ pub(crate) enum Wait {
     Stored,
     /// The client's ACL rules to be read from disk.
     StoredRules,
+    /// The node to recover from a pause, until this time.
+    Recovery(Instant),
     /// A subscriber to catch up.
     Subscriber,
     /// The owners of filters, for a SUBSCRIBE that is consumed already.
@@ -219,6 +221,7 @@ impl Cause {
             | Wait::ResumeCheck
             | Wait::Loaded
             | Wait::Proxy
+            | Wait::Recovery(_)
             | Wait::Route
             | Wait::Rules
             | Wait::Stored

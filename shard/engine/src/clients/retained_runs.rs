@@ -56,6 +56,12 @@ impl RetainedRuns {
         self.awaited == 0
     }
 
+    /// Forgets all runs, which must be complete.
+    pub(crate) fn clear(&mut self) {
+        debug_assert!(self.is_complete(), "no owner is still to answer");
+        self.runs.clear();
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.runs.is_empty()
     }

@@ -124,8 +124,12 @@ impl Engine {
         let is_rate_limited = connection.is_delivery_limited();
         let throttled = connection.session.filter(|_| is_rate_limited);
         let waiting = connection.waiting();
-        if let Some(wait @ (Wait::Rate(until) | Wait::Takeover(until) | Wait::Will(until))) =
-            waiting
+        if let Some(
+            wait @ (Wait::Rate(until)
+            | Wait::Recovery(until)
+            | Wait::Takeover(until)
+            | Wait::Will(until)),
+        ) = waiting
             && until <= now
         {
             self.clients.resume(key, wait, out);
@@ -252,7 +256,7 @@ impl Engine {
         let packet = packet.filter(|_| !connection.is_waiting());
         let again = waiting.map(|due| due.max(now + PARKED_CHECK_INTERVAL));
         let rate = match connection.waiting() {
-            Some(Wait::Rate(until) | Wait::Will(until)) => Some(until),
+            Some(Wait::Rate(until) | Wait::Recovery(until) | Wait::Will(until)) => Some(until),
             _ => None,
         };
         let store_wait = match connection.pending.as_deref() {

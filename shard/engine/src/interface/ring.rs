@@ -239,7 +239,7 @@ pub enum Retaining {
 /// Why a message is not retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotRetained {
-    /// The topic's value is being fetched from other nodes: ask again.
+    /// The topic's value is being fetched from other nodes, or may have changed during a pause of its owner: ask again.
     Fetching,
     /// The limit on the number or the bytes of retained messages is reached.
     Full,

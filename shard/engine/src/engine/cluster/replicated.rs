@@ -133,6 +133,8 @@ pub(crate) struct Replicated {
     /// Since when this shard is excluded, or has no channels to a majority of the live nodes.
     isolated_since: Option<Instant>,
     isolation_scan: SessionScan,
+    /// The end of this shard's last pause that was long enough for a failover.
+    resumed_at: Instant,
     retry_at: Instant,
     ping_at: Instant,
 }
@@ -253,6 +255,7 @@ impl Engine {
             stalls: Stalls::default(),
             isolated_since: None,
             isolation_scan: SessionScan::default(),
+            resumed_at: Instant::ZERO,
             retry_at: Instant::ZERO,
             ping_at: Instant::ZERO,
         }));

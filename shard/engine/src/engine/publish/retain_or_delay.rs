@@ -1,5 +1,6 @@
 //! Storing a client's publish as a delayed or retained message.
 
+use core::time::Duration;
 use std::sync::Arc;
 
 use shard_topics::TopicKey;
@@ -15,6 +16,9 @@ use crate::interface::{NotRetained, Outputs, Retaining, RingMessage};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
 use crate::routing::{Envelope, Request};
+
+/// When a message is offered again that its topic's owner could not take yet.
+const OWNER_RETRY: Duration = Duration::from_millis(20);
 
 impl Engine {
     /// Rejects a PUBLISH that is too large to retain, and schedules one with a `$delayed` topic.
@@ -75,6 +79,11 @@ impl Engine {
         out: &mut Outputs,
     ) -> Result<Watermarks, Step> {
         if self.retain_outcome(key).is_none() {
+            if let Some(connection) = self.clients.connections.get(key)
+                && let Some(until) = self.cluster.retained_hold(connection.accepted_at, now)
+            {
+                return Err(self.retain_later(key, until));
+            }
             let topic = TopicKey::new(envelope.message().topic, self.info.seed);
             if self.rings.is_behind(topic.owner(self.info.shards)) {
                 return Err(self.clients.park_for_store(key, now));
@@ -87,6 +96,17 @@ impl Engine {
         }
         let outcome = self.retain_outcome(key).cloned().ok_or(Step::Gone)?;
         outcome.map_err(|why| self.refuse_unretained(key, publish, why, now, out))
+    }
+
+    /// Parks a PUBLISH, and forgets the outcomes for it and the following ones, so that they are retained in order.
+    #[cold]
+    fn retain_later(&mut self, key: ConnectionKey, until: Instant) -> Step {
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.pending_mut().retained.clear();
+        }
+        self.clients.park(key, Wait::Recovery(until));
+        self.clients.arm_connection(key, until);
+        Step::Parked
     }
 
     fn retain_outcome(&self, key: ConnectionKey) -> Option<&RetainOutcome> {
@@ -142,9 +162,10 @@ impl Engine {
             return;
         };
         let (runs, is_stored) = (&mut connection.pending_mut().retained, outcome.is_ok());
+        let is_retried = matches!(outcome, Err(NotRetained::Fetching));
         // The owner has counted the last one, and deletions do not count.
         let run = runs.complete(run, outcome);
-        let superseded = if run.is_forwardable {
+        let superseded = if run.is_forwardable && !is_retried {
             run.packets - 1
         } else {
             0
@@ -171,9 +192,8 @@ impl Engine {
         let limit = match why {
             NotRetained::Memory => limit::MEMORY,
             NotRetained::TooLarge => limit::RETAINED_PAYLOAD,
-            NotRetained::Fetching | NotRetained::Full | NotRetained::Superseded => {
-                limit::RETAINED_TOTAL
-            }
+            NotRetained::Full | NotRetained::Superseded => limit::RETAINED_TOTAL,
+            NotRetained::Fetching => return self.retain_later(key, now + OWNER_RETRY),
         };
         self.refuse_over_limit(key, publish, limit, now, out)
     }

@@ -172,6 +172,14 @@ impl Engine {
         if retaining == Retaining::RecoveredWill {
             self.check_recovered_will(message, now, out)?;
         }
+        if retaining == Retaining::Client
+            && self
+                .cluster
+                .retained_hold(message.received_at(), now)
+                .is_some()
+        {
+            return Err(NotRetained::Fetching);
+        }
         if retaining == Retaining::Repeated {
             if !self.retained.has_later_value(message, now) {
                 // It has been delivered, so it is too late to refuse it.

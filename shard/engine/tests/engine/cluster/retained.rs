@@ -7,8 +7,10 @@ use wire_mqtt::{Connect, FilterRequest, Packet, Publish, Version};
 
 use super::barriers::subscribe;
 use super::nodes::Nodes;
+use super::partitions::member;
 use crate::engine_stored::clients::{publish_packet, topic};
 use crate::engine_stored::harness::Client;
+use crate::engine_stored::real_clients::retained as retained_packet;
 
 const ALL: &[FilterRequest<'static>] = &[FilterRequest::new("#", Qos::AtLeastOnce)];
 
@@ -47,6 +49,16 @@ impl Nodes {
 
     pub(crate) fn count_retained(&self, node: usize) -> u64 {
         self.brokers[node].gauge(|it| it.retained)
+    }
+
+    /// Tells a node that it was paused for longer than the failover timeout. Its rings are not read yet.
+    fn end_pause(&mut self, node: usize) {
+        let broker = &mut self.brokers[node];
+        let now = broker.now + Duration::from_millis(1);
+        broker.now = now;
+        for engine in &mut broker.engines {
+            engine.paused(Duration::from_secs(7), now);
+        }
     }
 
     /// Runs one round of anti-entropy.
@@ -347,4 +359,60 @@ fn a_round_of_anti_entropy_is_linear_in_the_shards() {
         nodes.link_entries - before
     });
     assert!(few > 0 && many <= 4 * few, "{few} and {many} entries");
+}
+
+#[test]
+fn a_node_that_resumes_does_not_retain_what_its_client_has_replaced_elsewhere() {
+    let mut nodes = Nodes::new(&[2, 1, 1]);
+    nodes.partitions.raise_level();
+    nodes.settle();
+    let connect = Connect::new(Version::V5, "device");
+    let old = nodes.connect(0, &connect).0;
+    nodes.fail(0);
+    nodes.advance(Duration::from_secs(1));
+    let new = nodes.connect(1, &connect).0;
+    let mut unread = Vec::new();
+    for name in ["a", "b"] {
+        nodes.retain(1, new, name, "new");
+        let packet = Packet::Publish(Publish {
+            retain: true,
+            ..Publish::new(topic(name), b"old")
+        });
+        packet.encode(Version::V5, &mut unread).unwrap();
+    }
+    nodes.end_pause(0);
+    assert!(!nodes.brokers[0].is_closed(old));
+    nodes.brokers[0].send_bytes(old, &unread);
+    nodes.isolate(0, false);
+    nodes.partitions.register(member(0, 1));
+    nodes.advance(Duration::from_secs(10));
+    nodes.assert_all_retain(&[("a", "new"), ("b", "new")]);
+}
+
+#[test]
+fn after_a_pause_only_older_connections_wait_and_their_messages_are_not_lost() {
+    let mut nodes = Nodes::new(&[3, 1, 1]);
+    let names: Vec<String> = (0..8).map(|number| format!("t/{number}")).collect();
+    let connect = |name| nodes.connect_clean(0, &format!("writer of {name}")).0;
+    let clients: Vec<Client> = names.iter().map(connect).collect();
+    for (client, name) in clients.iter().zip(&names) {
+        nodes.brokers[0].send_unsettled(*client, &retained_packet(name, "x"));
+    }
+    let before = nodes.count_retained(0);
+    assert!(before < 8, "some are on their way to another shard");
+    nodes.end_pause(0);
+    nodes.advance(Duration::from_secs(1));
+    assert_eq!(nodes.count_retained(0), before);
+    let newcomer = nodes.publisher(0);
+    nodes.retain(0, newcomer, "new", "x");
+    assert_eq!(nodes.count_retained(1), before + 1);
+    nodes.advance(Duration::from_secs(6));
+    assert_eq!(nodes.count_retained(1), 9);
+    for client in clients {
+        let answers = nodes.brokers[0].take(client);
+        assert!(
+            matches!(&answers[..], [_connack, it] if it.starts_with("Puback")),
+            "{answers:?}"
+        );
+    }
 }

@@ -45,7 +45,7 @@ impl Replicated {
         self.readiness.stage() == Stage::Routing && self.isolated_since.is_none()
     }
 
-    fn recovery_end(&self, now: Instant) -> Instant {
+    pub(super) fn recovery_end(&self, now: Instant) -> Instant {
         now + self.settings.failover_timeout * 2
     }
 
@@ -223,9 +223,14 @@ impl ReplicatedWills<'_> {
 
     /// Handles a pause of this shard. Clients have left it during a long one, and it is about to find their connections closed.
     pub(crate) fn handle_pause(&mut self, length: Duration, now: Instant) {
-        if let Some(state) = &mut self.cluster.replicated
-            && length >= state.settings.failover_timeout
-        {
+        let Some(state) = &mut self.cluster.replicated else {
+            return;
+        };
+        // The other nodes count from the last heartbeat before the pause.
+        if length >= state.settings.failover_timeout * 3 / 4 {
+            state.resumed_at = now;
+        }
+        if length >= state.settings.failover_timeout {
             state.begin_recovery(now);
         }
     }
