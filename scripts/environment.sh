@@ -27,9 +27,9 @@ locked_version() {
     sed -n "/^name = \"$1\"$/{n;s/^version = \"\(.*\)\"$/\1/p}" "$ROOT/Cargo.lock"
 }
 
-# Where `setup` puts the RocksDB that it compiles from source.
+# Where `setup` puts the RocksDB that it compiles from source. The name has its Cargo features, so that a change rebuilds it.
 source_rocksdb() {
-    printf '%s\n' "$TOOLS/rocksdb/$(locked_version librocksdb-sys)${CARGO_BUILD_TARGET:+-$CARGO_BUILD_TARGET}"
+    printf '%s\n' "$TOOLS/rocksdb/$(locked_version librocksdb-sys)-lz4${CARGO_BUILD_TARGET:+-$CARGO_BUILD_TARGET}"
 }
 
 host_triple() {

@@ -52,8 +52,12 @@ END
     rm -rf "$work"
 }
 
+conda_rocksdb() {
+    printf '%s\n' "$TOOLS/rocksdb/$(locked_version librocksdb-sys)-conda-forge"
+}
+
 uses_conda_rocksdb() {
-    { has micromamba || [ -d "$(source_rocksdb)-conda-forge" ]; } &&
+    { has micromamba || [ -d "$(conda_rocksdb)" ]; } &&
         [ -z "${ROCKSDB_LIB_DIR:-}" ] && [ -z "${SKEIN_COMPILE_ROCKSDB:-}" ]
 }
 
@@ -84,7 +88,7 @@ fetch_rocksdb() {
 ensure_native_libraries() {
     local rocksdb rdkafka config
     mkdir -p "$TOOLS"
-    rocksdb=$(source_rocksdb)-conda-forge
+    rocksdb=$(conda_rocksdb)
     if ! uses_conda_rocksdb || ! { [ -d "$rocksdb" ] || { compiles_with snappy-c.h && fetch_rocksdb "$rocksdb"; }; }; then
         ensure_source_rocksdb
         rocksdb=${ROCKSDB_LIB_DIR:-$(source_rocksdb)}

@@ -15,7 +15,7 @@ Package = dict[str, Any]
 
 LICENSE_FILE = re.compile(r"(LICEN[CS]E|COPYING|COPYRIGHT|NOTICE)(?!.*GPL)")
 # Folders of bundled C libraries that are not compiled.
-UNUSED_FOLDERS = {"contrib", "packaging"}
+UNUSED_FOLDERS = {"contrib", "examples", "packaging", "programs", "tests"}
 # For a library without a license file. The standard text is taken from another library; the first license that applies is used.
 STANDARD_TEXTS = {
     "Apache-2.0": r"Apache License\s+Version 2\.0, January 2004.*?END OF TERMS AND CONDITIONS",
