@@ -125,11 +125,15 @@ LARGE_REQUESTS = {
 @pytest.mark.parametrize("kind", LARGE_REQUESTS)
 def test_a_request_beyond_the_budget_is_refused(broker, kind):
     broker.expect_log("can't be applied")
+    if kind in ("acl_import", "rewrite"):
+        # These peak near 80 % of the budget. An allowance only keeps a request below the critical level.
+        broker.expect_log("pressure=High")
     method, path, body = LARGE_REQUESTS[kind]()
     with pytest.raises(HTTPError) as refusal:
         broker.ask(method, f"/api/v5{path}", body, timeout=120)
     assert b"node.max_memory" in refusal.value.read()
     assert memory(broker, "VmHWM") - memory(broker, "RssFile") < 128 * MB
+    wait_for_pressure(broker, 0)
     broker.client("new")
 
 
