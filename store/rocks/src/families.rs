@@ -17,7 +17,7 @@ const REFCOUNT_OPERATOR: &str = "skein.add-holders";
 
 /// The base options of every database that writes SST files.
 ///
-/// Tables are never compressed: the default depends on how `RocksDB` was built, and the build in the packages has no
+/// Tables are never compressed: the default depends on how `RocksDB` was built, and the packages up to 0.4.0 have no
 /// codec.
 pub(crate) fn base_options() -> DbOptions {
     let mut options = DbOptions::default();
