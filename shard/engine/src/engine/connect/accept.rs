@@ -66,7 +66,9 @@ impl Engine {
         self.apply_negotiated(key, session, negotiated, now);
         self.attach(key, session, negotiated, identity, now);
         denied.retain(|id| !self.recheck_handler().try_filter(session, *id));
-        self.clients.arm_release(session);
+        if session_present {
+            self.clients.arm_release(session);
+        }
         self.clients.write_session(session);
         self.will_handler().set_will(session, connect, now, out);
         let ids = (client, granted.own_id(client));
