@@ -28,11 +28,26 @@ def tables(node):
     return list((node.folder / "data/store/records").glob("*.sst"))
 
 
+def buffer_tables(node):
+    # A table names its column family. This leaves out the partitions' logs.
+    return [it for it in tables(node) if b"buffers" in it.read_bytes()]
+
+
+def has_applied(node):
+    """Whether the entries up to MALFORMED are in the buffer, after a restart has emptied the write-ahead log."""
+    try:
+        files = [*(node.folder / "data/store/records").glob("*.log"), *buffer_tables(node)]
+        # Or the next entry, because a block of the write-ahead log can end within a payload.
+        return any(payload in it.read_bytes() for it in files for payload in (MALFORMED, SENT[-1]))
+    except FileNotFoundError:
+        # A compaction has deleted a table.
+        return False
+
+
 def damage(node, intact, mask):
     """Flips the bits of `mask` in `intact`, in the tables of a stopped node, and returns the damaged bytes."""
     changed = (int.from_bytes(intact, "little") ^ mask).to_bytes(len(intact), "little")
-    # A table names its column family. This spares the partitions' logs.
-    found = [it for it in tables(node) if intact in it.read_bytes() and b"buffers" in it.read_bytes()]
+    found = [it for it in buffer_tables(node) if intact in it.read_bytes()]
     assert found
     for table in found:
         table.write_bytes(table.read_bytes().replace(intact, changed, 1))
@@ -109,6 +124,7 @@ def test_a_leader_quarantines_its_copies_and_deletes_no_other(start, tmp_path, i
         crash()
         start_all(nodes)
         wait_until_settled(nodes)
+        until(lambda: all(map(has_applied, nodes)), "every replica has applied the entries", 60, 0.2)
     crash()
     for node in nodes:
         damage_two(node)
