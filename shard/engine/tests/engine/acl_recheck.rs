@@ -188,6 +188,20 @@ fn a_reply_is_ignored_after_a_disconnect_or_migration() {
 }
 
 #[test]
+fn a_denial_is_ignored_after_an_unsubscribe() {
+    for filter in ["a", "a/#", "$share/g/a"] {
+        let mut broker = broker();
+        let client = broker.client(Version::V5, "c");
+        subscribe(&mut broker, client, &[filter]);
+        change(&mut broker, VersionedPolicy::new(2, "c"));
+        broker.unsubscribe(client, filter);
+        answer_recheck(&mut broker, &[Permission::Deny]);
+        assert!(!broker.is_closed(client));
+        assert_eq!(broker.count(|it| it.client_revoked), 0);
+    }
+}
+
+#[test]
 fn wills_are_rechecked() {
     let mut broker = broker();
     let watcher = broker.client(Version::V5, "watcher");

@@ -36,6 +36,7 @@ mod overlapping;
 mod overloads;
 mod packet_trace;
 mod parking;
+mod pending_subscribe;
 mod publishing;
 mod queue_limits;
 mod queues;

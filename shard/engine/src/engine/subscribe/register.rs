@@ -299,10 +299,14 @@ impl Engine {
             .notify_subscribed(session, &item.text, item.subscription, properties);
         let Some(id) = item.replay else { return };
         let listed = |s: &crate::clients::Session| s.subscriptions.contains(id.to_bits());
-        if self.clients.sessions.get(session).is_some_and(listed) {
-            let filter: TopicFilter = target(&item.text).filter().to_owned();
+        let filter = target(&item.text).filter();
+        // While the reply waited, the subscription may have been replaced, or have ended and left its ID to another.
+        if self.clients.sessions.get(session).is_some_and(listed)
+            && self.router.index().target(id).filter() == filter
+            && let Some(current) = self.router.subscription(id, session)
+        {
             self.replay_handler()
-                .start(session, id, filter, item.subscription);
+                .start(session, id, filter.to_owned(), current);
         }
     }
 
