@@ -187,6 +187,10 @@ impl Cluster {
                     .is_some_and(|leader| nodes.get(leader).is_some_and(Option::is_some))
                 && let Some((_, state)) = applied
             {
+                // A joint configuration lists the same voters, but still needs a majority of the old ones.
+                for node in nodes.values().flatten() {
+                    node.until_converged().await;
+                }
                 return state.values.keys().cloned().collect();
             }
         }
