@@ -169,7 +169,7 @@ class MySql(Server):
         # What mariadb-install-db does, without the programs of other packages that it calls.
         parts = [(self.base / f"share/{name}/{name}_{part}.sql").read_text() for part in ("system_tables", "performance_tables", "system_tables_data")]
         begin = "CREATE DATABASE IF NOT EXISTS mysql;\nUSE mysql;\nSET @auth_root_socket=NULL;\n"
-        self.run("mariadbd", "--no-defaults", "--bootstrap", f"--basedir={self.base}", f"--datadir={self.folder}/data", input=begin + "\n".join(parts))
+        self.run("mariadbd", "--no-defaults", "--bootstrap", f"--basedir={self.base}", f"--datadir={self.folder}/data", f"--tmpdir={self.folder}", input=begin + "\n".join(parts))
         user = f"CREATE USER skein@'%' IDENTIFIED BY {quoted(SECRET)}" + " REQUIRE X509" * self.strict
         bits = ["CREATE TABLE bit_user (username TEXT, password_hash TEXT, is_superuser BIT(1))", "INSERT INTO bit_user SELECT username, password_hash, is_superuser FROM mqtt_user"]
         self.write("setup.sql", ";\n".join(["CREATE DATABASE IF NOT EXISTS mqtt CHARACTER SET utf8mb4", "USE mqtt", *tables(), *bits, user, "GRANT SELECT ON mqtt.* TO skein@'%'", ""]))
@@ -182,6 +182,8 @@ class MySql(Server):
         settings |= {"ssl-cert": self.folder / "server.pem", "ssl-key": self.folder / "server.key", "ssl-ca": self.folder / "ca.pem"}
         # Commits are written but not synced: tests kill the server, also right after its set-up.
         settings |= {"innodb-flush-log-at-trx-commit": 2, "skip-name-resolve": 1}
+        # A starting server deletes all temporary tables in this directory, including those of other servers.
+        settings["tmpdir"] = self.folder
         return ["mariadbd", "--no-defaults", *(f"--{name}={value}" for name, value in settings.items())]
 
     def is_ready(self):
