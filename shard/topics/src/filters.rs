@@ -105,6 +105,11 @@ impl<V> Filters<V> {
         &self.entries.get(id.0).value
     }
 
+    /// As [`Self::get`], for a filter that may have been removed.
+    pub(crate) fn try_get(&self, id: FilterId) -> Option<&V> {
+        self.entries.try_get(id.0).map(|entry| &entry.value)
+    }
+
     pub(crate) fn get_mut(&mut self, id: FilterId) -> &mut V {
         &mut self.entries.get_mut(id.0).value
     }

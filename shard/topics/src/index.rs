@@ -195,17 +195,17 @@ impl Index {
         self.groups_by_hash.values().copied()
     }
 
-    /// The options of the subscription `id` of `session`.
+    /// The options of the subscription `id` of `session`. The ID may have been freed, or reused for another filter.
     #[must_use]
     pub fn subscription(&self, id: SubscriptionId, session: SessionIndex) -> Option<Subscription> {
         if let Some(group) = id.group() {
-            let members = &self.groups.get(group.0).members;
+            let members = &self.groups.try_get(group.0)?.members;
             return members
                 .iter()
                 .find(|m| m.session == session)
                 .map(|m| m.subscription);
         }
-        self.filters.get(FilterId(id.0)).find(session)
+        self.filters.try_get(FilterId(id.0))?.find(session)
     }
 
     /// The subscription's group and filter.

@@ -88,6 +88,15 @@ impl<T> Pool<T> {
         }
     }
 
+    /// As [`Self::get`], for an ID that may have been freed.
+    pub(crate) fn try_get(&self, id: u32) -> Option<&T> {
+        let chunk = self.chunks.get((id / CHUNK) as usize)?;
+        match chunk.slots.get((id % CHUNK) as usize)? {
+            Slot::Used(value) => Some(value),
+            Slot::Free { .. } => None,
+        }
+    }
+
     pub(crate) fn get_mut(&mut self, id: u32) -> &mut T {
         match &mut self.chunks[(id / CHUNK) as usize].slots[(id % CHUNK) as usize] {
             Slot::Used(value) => value,

@@ -68,6 +68,20 @@ fn a_subscription_keeps_all_its_options() {
 }
 
 #[test]
+fn a_freed_id_has_no_subscription() {
+    for others in [&[][..], &["b", "$share/g/b"]] {
+        let (mut index, session) = (index(others), SessionIndex(0));
+        for text in ["a", "a/+", "$share/g/a"] {
+            let id = index
+                .subscribe(target(text), session, at(Qos::AtMostOnce))
+                .id;
+            index.unsubscribe(id, session).expect("subscribed");
+            assert_eq!(index.subscription(id, session), None, "{text}");
+        }
+    }
+}
+
+#[test]
 fn v5_3_8_4_3_a_second_subscribe_replaces_the_first() {
     let mut index = Index::new(SEED);
     for text in ["a/b", "a/+", "$share/g/a/b"] {

@@ -335,10 +335,7 @@ impl RecheckHandler<'_> {
 
     /// The effective filter and QoS of a session's subscription, unless that has ended.
     fn filter_and_qos(&self, key: SessionKey, id: SubscriptionId) -> Option<(String, Qos)> {
-        let session = self.clients.sessions.get(key)?;
-        if !session.subscriptions.contains(id.to_bits()) {
-            return None;
-        }
+        self.clients.sessions.get(key)?;
         let subscription = self.router.subscription(id, key)?;
         let text = text_as_indexed(self.router.index().target(id), &subscription);
         Some((text, subscription.qos))

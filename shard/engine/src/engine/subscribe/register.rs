@@ -298,12 +298,11 @@ impl Engine {
         self.event_handler()
             .notify_subscribed(session, &item.text, item.subscription, properties);
         let Some(id) = item.replay else { return };
-        let listed = |s: &crate::clients::Session| s.subscriptions.contains(id.to_bits());
         let filter = target(&item.text).filter();
         // While the reply waited, the subscription may have been replaced, or have ended and left its ID to another.
-        if self.clients.sessions.get(session).is_some_and(listed)
-            && self.router.index().target(id).filter() == filter
+        if self.clients.sessions.get(session).is_some()
             && let Some(current) = self.router.subscription(id, session)
+            && self.router.index().target(id).filter() == filter
         {
             self.replay_handler()
                 .start(session, id, filter.to_owned(), current);
