@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use cluster_link::FeatureLevel;
+use cluster_link::link::Epoch;
 use shard_replication::{Leader, Member, PartitionId, PartitionMap};
 use wire_client::{Client, Event, Settings, State};
 use wire_message::{Instant, Qos, TopicRef};
@@ -11,7 +12,7 @@ use wire_mqtt::{
 };
 
 use super::oracle::{Outcome, WillOracle};
-use crate::replicated::context::{CLOCK_SKEW_MS, Context, PARTITIONS, label};
+use crate::replicated::context::{CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, label};
 use crate::replicated::machine::ConnectionId;
 use crate::replicated::network::{Loss, MTU};
 use crate::replicated::node::Node;
@@ -51,6 +52,8 @@ pub(super) struct Device {
     connection: Option<Connection>,
     /// The wills that are dropped if it is back before the given time.
     deferred: Vec<(usize, Instant)>,
+    /// Its CONNECTs whose node crashed before answering. Each may still be on its way to the leader.
+    stray_connects: usize,
     /// The number of its last message.
     sent: usize,
     /// When that was sent, until it is delivered or refused.
@@ -71,12 +74,34 @@ struct Connection {
     /// Whether it has had its SUBACK or, with a clean session, its PUBACK.
     is_confirmed: bool,
     must_confirm: bool,
+    /// Whether it has had a DISCONNECT with 0x8E.
+    is_taken_over: bool,
+    /// The epoch at CONNECT, if its will is not copied until the feature level rises.
+    uncopied_since: Option<Epoch>,
+    /// When its node last led a partition that it led in that epoch.
+    led_until: Option<Instant>,
     unsent: Vec<u8>,
 }
 
 impl Connection {
     const fn socket(&self) -> ConnectionId {
         ConnectionId(FIRST_CONNECTION_ID + self.will)
+    }
+
+    /// Whether its will was copied late, by a node that has just lost its partitions and so cannot rule out that it was marked as failed.
+    fn may_be_evicted(&self, now: Instant) -> bool {
+        let is_recent = |at| at < now && now <= at + FAILOVER_TIMEOUT * 2;
+        self.is_taken_over && self.led_until.is_some_and(is_recent)
+    }
+
+    fn observe(&mut self, map: &PartitionMap, now: Instant) {
+        if let Some(epoch) = self.uncopied_since
+            && map
+                .first_appointment(self.node.node)
+                .is_some_and(|it| it <= epoch)
+        {
+            self.led_until = Some(now);
+        }
     }
 }
 
@@ -87,6 +112,7 @@ enum Incoming {
     Delivered(usize),
     Published(ReasonCode),
     Subscribed { has_failed: bool },
+    TakenOver,
 }
 
 impl Incoming {
@@ -100,9 +126,11 @@ impl Incoming {
             Event::Subscribed(it) => Some(Self::Subscribed {
                 has_failed: it.codes.iter().any(ReasonCode::is_error),
             }),
+            Event::Disconnected(it) => {
+                (it.reason == ReasonCode::SessionTakenOver).then_some(Self::TakenOver)
+            }
             Event::Abandoned(_)
             | Event::Auth(_)
-            | Event::Disconnected(_)
             | Event::Pong
             | Event::Received(..)
             | Event::Refused(_)
@@ -124,6 +152,7 @@ impl Device {
             protocol: Client::new(Settings::default()),
             connection: None,
             deferred: Vec::new(),
+            stray_connects: 0,
             sent: 0,
             awaited: None,
             progress_at: Instant::ZERO,
@@ -146,13 +175,16 @@ impl Device {
         let now = context.now;
         let Some(mut connection) = self.connection.take() else {
             if self.act_at.is_some_and(|at| now >= at) {
-                self.connect(nodes, oracle, context);
+                self.connect(nodes, map, oracle, context);
             }
             return Ok(());
         };
         let Some(node) = running(nodes, connection.node) else {
+            let is_unanswered = self.protocol.state() != State::Connected;
+            self.stray_connects += usize::from(is_unanswered && connection.unsent.is_empty());
             return self.disconnected(&connection, oracle, context);
         };
+        connection.observe(map, now);
         let (bytes, has_ended) = node.machine.take(connection.socket());
         if !bytes.is_empty() {
             let mut events = Vec::new();
@@ -252,6 +284,7 @@ impl Device {
     fn connect(
         &mut self,
         nodes: &mut [Option<Node>],
+        map: &PartitionMap,
         oracle: &mut WillOracle,
         context: &mut Context,
     ) {
@@ -275,6 +308,9 @@ impl Device {
             alive_at: now,
             is_confirmed: false,
             must_confirm: true,
+            is_taken_over: false,
+            uncopied_since: context.raises_level.then(|| map.epoch()),
+            led_until: None,
             unsent: Vec::new(),
         };
         let (number, will) = (self.number, connection.will);
@@ -343,6 +379,7 @@ impl Device {
             Incoming::Subscribed { has_failed } => {
                 (connection.is_confirmed, connection.must_confirm) = (!has_failed, has_failed);
             }
+            Incoming::TakenOver => connection.is_taken_over = true,
         }
     }
 
@@ -399,21 +436,25 @@ impl Device {
                 context.stats.clean_wills += 1;
             }
             let is_healthy = context.has_healthy_majority() && !context.faulty.contains(&machine);
-            return ensure(!is_healthy, "presence", || {
-                format!("d{number} is evicted from a healthy node")
-            });
+            return ensure(
+                !is_healthy || connection.may_be_evicted(context.now),
+                "presence",
+                || format!("d{number} is evicted from a healthy node"),
+            );
         }
         // A proxy that cannot tell the leader why it closed leaves an ordinary takeover, which publishes the will.
         let is_reported = context.permanent.is_some() && has_updates;
+        let is_at_leader = connection
+            .leader
+            .is_some_and(|it| it.member == connection.node);
         if self.role == Role::Vanishing && context.has_faults && connection.is_confirmed {
             oracle.set(will, Outcome::Gone, context);
             context.stats.deferred_wills += 1;
             self.act_at = None;
-        } else if is_reported
-            || connection
-                .leader
-                .is_some_and(|it| it.member == connection.node)
-        {
+        } else if connection.is_taken_over && self.stray_connects > 0 {
+            // Its own earlier CONNECT has arrived, which is an ordinary takeover too.
+            self.stray_connects -= 1;
+        } else if is_reported || is_at_leader {
             let grace = Duration::from_millis((context.will_grace_s * 1000 - CLOCK_SKEW_MS).into());
             self.deferred.push((will, connection.alive_at + grace));
         }
