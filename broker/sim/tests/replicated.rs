@@ -135,6 +135,14 @@ fn devices_progress_despite_a_permanent_fault_in_part_1() {
     permanent_part(1);
 }
 
+/// In these seeds, the faulty node's paths begin to flap at different times, in the first one after its readmission.
+#[test]
+fn a_node_that_loses_large_packets_is_excluded_instead_of_its_peer() {
+    for seed in [3077, 514_361_888, 514_361_951] {
+        assert_eq!(run_permanent_fault(seed, false).violation, None, "{seed}");
+    }
+}
+
 #[test]
 fn a_seed_repeats_exactly() {
     let [first, second] = [1, 1].map(|seed| run_replicated(seed, true));

@@ -203,7 +203,8 @@ impl Controller {
     }
 
     /// One end of each broken link. The end with replicas stays, or else the one with fewer broken links to nodes like
-    /// itself, or else the one that is live already, so that the choice does not flap.
+    /// itself, or else the one that is live already, so that the choice does not flap, or else the one with fewer
+    /// lossy paths, because a node's paths can begin to flap a whole timeout apart.
     fn cut_off(&self, map: &PartitionMap, holders: &BTreeSet<NodeId>) -> Vec<NodeId> {
         let is_empty = |it: &Heartbeat| !holders.contains(&it.node());
         let mut candidates: Vec<_> = self.remaining().collect();
@@ -216,6 +217,7 @@ impl Controller {
                 is_empty(candidate),
                 broken.count(),
                 !map.is_live(candidate.registration.member),
+                candidate.health.map_or(0, |it| it.lossy_paths),
             )
         });
         let (mut connected, mut cut_off) = (Vec::<&Heartbeat>::new(), Vec::new());

@@ -54,7 +54,7 @@ impl Cluster {
                     stalls: Stalls::default(),
                     map_version: Some(self.map.version()),
                     wall_ms: 100 * HOUR_MS + self.now_ms,
-                    is_flapping: false,
+                    ..Health::default()
                 });
                 if sick.contains(number) {
                     fault(health, tick * TICK_MS);
@@ -135,6 +135,16 @@ fn a_flapping_path_gets_the_backoff_and_a_plainly_broken_one_does_not() {
             assert_eq!(cluster.readmission_ms(1), Some(millis));
             cluster.run(1_000, &[], hang);
         }
+    }
+}
+
+#[test]
+fn the_end_of_a_broken_link_with_more_lossy_paths_is_excluded() {
+    for (lossy, peer) in [(1, 2), (2, 1)] {
+        let mut cluster = Cluster::new(3);
+        cluster.unreachable = vec![peer];
+        let excluded = cluster.run(3_000, &[lossy], |it, _| it.lossy_paths = 2);
+        assert_eq!(excluded, [(id(lossy), Exclusion::CutOff)]);
     }
 }
 

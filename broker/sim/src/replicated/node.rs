@@ -189,6 +189,7 @@ impl Node {
                 map_version: self.map.as_ref().map(|it| it.version()),
                 wall_ms: self.clock.at(now).0,
                 is_flapping: self.is_flapping(now),
+                lossy_paths: self.lossy_paths(now),
             };
             if let Some(defect) = context.defect {
                 defect.corrupt_health(&mut health, self.process.machine_index());

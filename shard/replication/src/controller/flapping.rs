@@ -7,6 +7,9 @@ use crate::map::Incarnation;
 /// The number of successive losses from which a path is flapping.
 const LOSSES_MIN: u8 = 3;
 
+/// For how many timeouts a loss makes a path lossy. That outlasts the longest exclusion, during which the path is mostly idle.
+const LOSSY_TIMEOUTS: u32 = 256;
+
 /// The recently lost connections to one node. Times are measured from any fixed instant.
 #[derive(Clone, Copy, Debug)]
 pub struct FlapDetector {
@@ -49,6 +52,12 @@ impl FlapDetector {
         self.recent_losses(now) >= LOSSES_MIN
     }
 
+    /// Whether a connection to the node's current process was lost recently.
+    #[must_use]
+    pub fn is_lossy(&self, now: Duration) -> bool {
+        self.losses > 0 && now < self.lost_at + self.timeout * LOSSY_TIMEOUTS
+    }
+
     fn recent_losses(&self, now: Duration) -> u8 {
         if now < self.lost_at + self.timeout * 2 {
             self.losses
@@ -69,6 +78,13 @@ mod tests {
             detector.record_loss(Duration::from_secs(*at));
         }
         detector
+    }
+
+    #[test]
+    fn one_loss_makes_a_path_lossy_for_longer_than_any_exclusion() {
+        assert!(!after(&[]).is_lossy(Duration::ZERO));
+        assert!(after(&[0]).is_lossy(Duration::from_secs(3 * 129)));
+        assert!(!after(&[0]).is_lossy(Duration::from_hours(1)));
     }
 
     #[test]

@@ -52,6 +52,9 @@ pub struct Health {
     /// Whether its path to any node is [flapping](super::FlapDetector).
     #[serde(default)]
     pub is_flapping: bool,
+    /// The number of nodes to which it has recently lost a connection.
+    #[serde(default)]
+    pub lossy_paths: usize,
 }
 
 /// The recent health of all nodes.

@@ -60,6 +60,10 @@ impl Channels {
         self.flaps.is_flapping(self.created.elapsed())
     }
 
+    pub(super) fn is_lossy(&self) -> bool {
+        self.flaps.is_lossy(self.created.elapsed())
+    }
+
     pub(super) fn close(&mut self) {
         self.handles.clear();
     }

@@ -6,6 +6,7 @@ use cluster_link::NodeId;
 use cluster_link::membership::Profile;
 use shard_replication::{Command, Health, Heartbeat, PartitionMap, Stalls};
 
+use super::channels::Channels;
 use super::{MemberState, Nodes, Table};
 use crate::clock::wall_time;
 
@@ -53,16 +54,15 @@ impl Nodes {
     /// What this node measures about itself. Unless it `follows` a map, its last one is from another group.
     pub(in crate::cluster) fn health(&self, follows: bool) -> Health {
         let stalls = self.metrics.iter().map(|it| it.stalls());
-        let is_flapping = self
-            .table()
-            .nodes
-            .iter()
-            .any(|it| it.channels.is_flapping());
+        let map_version = self.map().filter(|_| follows).map(|it| it.version());
+        let table = self.table();
+        let paths = || table.nodes.iter().map(|it| &it.channels);
         Health {
             stalls: stalls.fold(Stalls::default(), Stalls::longest),
-            map_version: self.map().filter(|_| follows).map(|it| it.version()),
+            map_version,
             wall_ms: wall_time().0,
-            is_flapping,
+            is_flapping: paths().any(Channels::is_flapping),
+            lossy_paths: paths().filter(|it| it.is_lossy()).count(),
         }
     }
 

@@ -84,6 +84,12 @@ impl Node {
         self.peers.iter().any(|it| it.flaps.is_flapping(elapsed))
     }
 
+    pub(super) fn lossy_paths(&self, now: Instant) -> usize {
+        let elapsed = now.since(Instant::ZERO);
+        let lossy = self.peers.iter().filter(|it| it.flaps.is_lossy(elapsed));
+        lossy.count()
+    }
+
     fn add_peer(&mut self, process: Process, now: Instant) -> Peer {
         let number = Peer(u8::try_from(self.peers.len()).expect("there are few nodes"));
         self.peers.push(KnownPeer {
