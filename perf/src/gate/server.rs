@@ -1,4 +1,4 @@
-//! The broker under test: one shard, otherwise default settings.
+//! The broker under test: one shard, otherwise default settings except for [`Placement`].
 
 use std::fs;
 use std::path::Path;
@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
+use shard_uring::available_cores;
 
 use crate::bench::skein;
 use crate::interrupt::{Interrupt, POLL_INTERVAL};
@@ -31,19 +32,44 @@ const SAMPLE_EVERY: Duration = Duration::from_secs(10);
 /// The usual upper bound on a traced run.
 const TRACED_TIME: Duration = Duration::from_secs(8);
 
+/// How the shard of a traced broker gets its CPU.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Placement {
+    /// The default, whose checks make up to 120 system calls per second.
+    Automatic,
+    /// Sets `node.cpus`, which disables the checks, so that a slow CPU or disk adds few calls.
+    Explicit,
+}
+
+impl Placement {
+    fn config(self) -> Result<String> {
+        match self {
+            Self::Automatic => Ok(CONFIG.to_owned()),
+            Self::Explicit => {
+                let cpu = available_cores().pop().context("no CPU is available")?;
+                Ok(format!("{CONFIG}node.cpus = \"{cpu}\"\n"))
+            }
+        }
+    }
+}
+
 /// Starts the broker for a memory measurement.
 pub(super) fn start(program: &Path, interrupt: &Interrupt) -> Result<Running> {
     Running::broker(&skein(CONFIG)?.without_purge_delay(), program, interrupt)
 }
 
 /// Starts the broker under strace, timed to avoid a metrics sample, and waits for its startup work.
-pub(super) fn start_traced(program: &Path, interrupt: &Interrupt) -> Result<Running> {
+pub(super) fn start_traced(
+    program: &Path,
+    placement: Placement,
+    interrupt: &Interrupt,
+) -> Result<Running> {
     let left = until_sample(SystemTime::now());
     if left < TRACED_TIME {
         thread::sleep(left + POLL_INTERVAL);
         interrupt.check()?;
     }
-    let mut adapter = skein(CONFIG)?;
+    let mut adapter = skein(&placement.config()?)?;
     let strace = ["strace", "-f", "-c", "-o", "{data}/../strace"].map(str::to_owned);
     adapter.start.command.splice(0..0, strace);
     let broker = Running::broker(&adapter, program, interrupt)

@@ -9,7 +9,8 @@ use anyhow::{Result, ensure};
 use loadgen_report::units::float;
 use wire_message::Qos;
 
-use super::{server, system_calls};
+use super::server::{self, Placement};
+use super::system_calls;
 use crate::client::{Client, PUBACK, publish};
 use crate::interrupt::Interrupt;
 
@@ -28,7 +29,7 @@ const SESSIONS_MANY: u32 = 10_000;
 pub(crate) fn measure(program: &Path, interrupt: &Interrupt) -> Result<[f64; 2]> {
     let packet = publish(TOPIC, &PAYLOAD, Qos::AtLeastOnce)?;
     let totals = |messages: u32| -> Result<[f64; 2]> {
-        let broker = server::start_traced(program, interrupt)?;
+        let broker = server::start_traced(program, Placement::Explicit, interrupt)?;
         Client::create_offline_session(broker.address, "away", TOPIC)?;
         let mut publisher = Client::connect(broker.address, "publisher")?;
         for _ in 0..messages {

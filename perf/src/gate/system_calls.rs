@@ -7,16 +7,24 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use loadgen_report::units::float;
+use wire_message::Qos;
 
 use super::pairs::{Pairs, Traffic};
-use super::server;
+use super::server::{self, Placement};
 use crate::interrupt::Interrupt;
 use crate::process::Running;
 
 /// System calls per message.
 pub(crate) fn measure(program: &Path, traffic: Traffic, interrupt: &Interrupt) -> Result<f64> {
+    // Rounds with more calls have enough tolerance for periodic CPU placement checks. They fail if
+    // a check runs for each turn or packet.
+    let placement = if traffic.pairs > 1 || traffic.qos != Qos::AtMostOnce {
+        Placement::Automatic
+    } else {
+        Placement::Explicit
+    };
     let calls = |rounds: usize| {
-        let broker = server::start_traced(program, interrupt)?;
+        let broker = server::start_traced(program, placement, interrupt)?;
         let mut pairs = Pairs::connect(broker.address, traffic)?;
         for _ in 0..rounds {
             interrupt.check()?;
