@@ -11,7 +11,7 @@ use broker_config::{Effective, Override};
 use shard_engine::{AdminQuery, Discard, Discards, Settings, SlowSettings};
 use shard_runtime::{BoundListener, ClusterPorts, SharedTls, StoreHandle};
 use tokio::net::TcpListener;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 
 use crate::access::{AccessChain, AuthSettings, AuthWorkers, Denials, ExternalAuthorizer};
@@ -92,6 +92,8 @@ pub struct Control {
     exporters: Mutex<Vec<AbortHandle>>,
     /// The API, built when the HTTP server or another node needs it.
     router: LazyRouter,
+    /// Starts the HTTP server.
+    api_start: Arc<Notify>,
     /// The HTTP server's bound address, with the actual port.
     pub api: Option<SocketAddr>,
 }
@@ -99,7 +101,8 @@ pub struct Control {
 type LazyRouter = LazyLock<Router, Box<dyn FnOnce() -> Router + Send>>;
 
 impl Control {
-    /// Spawns all tasks on the current tokio runtime. The broker is not ready until [`Self::set_ready`] is called.
+    /// Spawns all tasks on the current tokio runtime. The API waits for [`Self::serve_api`], and the broker is not ready until
+    /// [`Self::set_ready`] is called.
     ///
     /// # Errors
     ///
@@ -186,8 +189,13 @@ impl Control {
         let api = endpoint
             .as_ref()
             .and_then(|(listener, _)| listener.local_addr().ok());
+        let api_start = Arc::new(Notify::new());
         if let Some(endpoint) = endpoint {
-            tokio::spawn(http::serve(endpoint, cors.guard(router.clone())));
+            let (start, service) = (Arc::clone(&api_start), cors.guard(router.clone()));
+            tokio::spawn(async move {
+                start.notified().await;
+                http::serve(endpoint, service).await;
+            });
         }
         let discard_log = Arc::default();
         Self {
@@ -197,8 +205,15 @@ impl Control {
             discard_log,
             exporters: Mutex::default(),
             router,
+            api_start,
             api,
         }
+    }
+
+    /// Starts to accept HTTP connections, which wait in the listen backlog until then. A cluster node must call
+    /// [`Self::join_cluster`] first, or it would serve requests as a standalone broker.
+    pub fn serve_api(&self) {
+        self.api_start.notify_one();
     }
 
     /// A handle to the running broker.

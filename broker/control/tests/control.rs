@@ -181,9 +181,15 @@ fn assert_line(text: &str, line: &str) {
     assert!(is_there, "{line} is not in\n{text}");
 }
 
+async fn start(settings: ControlSettings, mailboxes: Mailboxes) -> Control {
+    let control = Control::start(settings, mailboxes).await.unwrap();
+    control.serve_api();
+    control
+}
+
 #[tokio::test]
 async fn status_is_503_until_ready_and_names_ports() {
-    let control = Control::start(settings(), shards(&[]).0).await.unwrap();
+    let control = start(settings(), shards(&[]).0).await;
     assert_eq!(get(&control, "/status").await.0, 503);
     control.set_ready(true);
     let (code, head, text) = get(&control, "/status").await;
@@ -214,7 +220,7 @@ async fn the_unauthenticated_status_shows_only_readiness() {
         guard: Box::new(|_, routes| routes),
         ..settings()
     };
-    let control = Control::start(settings, shards(&[]).0).await.unwrap();
+    let control = start(settings, shards(&[]).0).await;
     for (is_ready, code, state) in [(false, 503, "not ready"), (true, 200, "running")] {
         control.set_ready(is_ready);
         let text = get(&control, "/status").await;
@@ -229,13 +235,13 @@ async fn the_unauthenticated_status_shows_only_readiness() {
 
 #[tokio::test]
 async fn probes_tell_liveness_from_readiness() {
-    let control = Control::start(settings(), shards(&[]).0).await.unwrap();
+    let control = start(settings(), shards(&[]).0).await;
     for (is_ready, code) in [(false, 503), (true, 200)] {
         control.set_ready(is_ready);
         assert_eq!(get(&control, "/health/live").await.0, 200);
         assert_eq!(get(&control, "/health/ready").await.0, code);
     }
-    let stuck = Control::start(settings(), shards(&[0]).0).await.unwrap();
+    let stuck = start(settings(), shards(&[0]).0).await;
     // The shard answers only once.
     stuck.are_shards_responsive().await;
     assert_eq!(get(&stuck, "/health/live").await.0, 503);
@@ -243,7 +249,7 @@ async fn probes_tell_liveness_from_readiness() {
 
 #[tokio::test]
 async fn metrics_add_the_shards_up() {
-    let control = Control::start(settings(), shards(&[]).0).await.unwrap();
+    let control = start(settings(), shards(&[]).0).await;
     let (code, head, text) = get(&control, "/metrics").await;
     assert_eq!(code, 200);
     assert!(
@@ -260,7 +266,7 @@ async fn metrics_add_the_shards_up() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unresponsive_shard_is_reported_and_keeps_its_last_counters() {
-    let control = Control::start(settings(), shards(&[0]).0).await.unwrap();
+    let control = start(settings(), shards(&[0]).0).await;
     get(&control, "/metrics").await;
     let (code, _, text) = get(&control, "/metrics").await;
     assert_eq!(code, 200);
@@ -280,7 +286,7 @@ async fn an_unresponsive_shard_is_reported_and_keeps_its_last_counters() {
 /// Otherwise any client of the HTTP server could exhaust the process's file descriptors.
 #[tokio::test(start_paused = true)]
 async fn idle_connections_are_limited_and_time_out() {
-    let control = Control::start(settings(), shards(&[]).0).await.unwrap();
+    let control = start(settings(), shards(&[]).0).await;
     let mut silent = Vec::new();
     for _ in 0..200 {
         silent.push(TcpStream::connect(control.api.unwrap()).await.unwrap());
@@ -300,14 +306,14 @@ async fn idle_connections_are_limited_and_time_out() {
 
 #[tokio::test]
 async fn concurrent_scrapes_both_succeed() {
-    let control = Control::start(settings(), shards(&[]).0).await.unwrap();
+    let control = start(settings(), shards(&[]).0).await;
     let (one, two) = tokio::join!(get(&control, "/metrics"), get(&control, "/metrics"));
     assert_eq!((one.0, two.0), (200, 200));
 }
 
 #[tokio::test]
 async fn the_log_level_changes_at_run_time() {
-    let control = Control::start(settings(), shards(&[]).0).await.unwrap();
+    let control = start(settings(), shards(&[]).0).await;
     assert_eq!(get(&control, "/log/level").await.2, "info\n");
     assert_eq!(
         request(&control, "PUT", "/log/level", "debug\n").await.2,
@@ -327,7 +333,7 @@ async fn the_log_level_changes_at_run_time() {
 /// Any web page can make a browser on the broker's machine send requests.
 #[tokio::test]
 async fn requests_from_foreign_origins_are_refused() {
-    let control = Control::start(settings(), shards(&[]).0).await.unwrap();
+    let control = start(settings(), shards(&[]).0).await;
     for page in ["http://example.org", "http://127.0.0.1:18083", "null"] {
         let head = format!("host: 127.0.0.1\r\norigin: {page}");
         for path in ["/log/level", "/store/checkpoints"] {
@@ -353,7 +359,7 @@ async fn an_allowed_origin_is_served() {
         cors: CorsPolicy::of(&[page.to_owned()]),
         ..settings()
     };
-    let control = Control::start(settings, shards(&[]).0).await.unwrap();
+    let control = start(settings, shards(&[]).0).await;
     let head = format!("host: 127.0.0.1\r\norigin: {page}");
     let (code, response, _) = request_with(&head, &control, "PUT", "/log/level", "debug").await;
     assert_eq!(code, 200);
@@ -382,7 +388,7 @@ async fn an_allowed_origin_is_served() {
 
 #[tokio::test]
 async fn a_checkpoint_needs_a_store() {
-    let control = Control::start(settings(), shards(&[]).0).await.unwrap();
+    let control = start(settings(), shards(&[]).0).await;
     let (code, _, why) = request(&control, "PUT", "/store/checkpoints", "a").await;
     assert!(
         code == 404 && why.contains("this broker has no store"),
@@ -400,7 +406,7 @@ async fn system_topics_are_published_at_once_and_again() {
         sys_heartbeat_interval: Some(Duration::from_secs(30)),
         ..settings()
     };
-    let _control = Control::start(settings, mailboxes).await.unwrap();
+    let _control = start(settings, mailboxes).await;
     for _ in 0..2 {
         let uptime = publishes.recv().await.unwrap();
         assert_eq!(
@@ -434,7 +440,7 @@ async fn an_alarm_is_published_and_exported() {
         },
         ..settings()
     };
-    let control = Control::start(settings, mailboxes).await.unwrap();
+    let control = start(settings, mailboxes).await;
     let message = publishes.recv().await.unwrap();
     let topic = "$SYS/brokers/skein@127.0.0.1/alarms/activate";
     assert_eq!(message.topic().as_str(), topic);
@@ -467,7 +473,7 @@ fn the_metric_history_survives_a_restart() {
             .build()
             .unwrap();
         runtime.block_on(async {
-            let _control = Control::start(settings, shards(&[]).0).await.unwrap();
+            let _control = start(settings, shards(&[]).0).await;
             tokio::time::sleep(Duration::from_secs(25)).await;
         });
     }
@@ -483,7 +489,7 @@ fn the_metric_history_survives_a_restart() {
 
 #[tokio::test]
 async fn a_bind_error_names_the_address() {
-    let first = Control::start(settings(), shards(&[]).0).await.unwrap();
+    let first = start(settings(), shards(&[]).0).await;
     let taken = ControlSettings {
         api: first.api,
         ..settings()
@@ -504,7 +510,7 @@ async fn a_caller_does_not_get_a_report_that_was_requested_before_its_call() {
         from_shards,
         turns: vec![Arc::default()],
     };
-    let control = Control::start(settings(), mailboxes).await.unwrap();
+    let control = start(settings(), mailboxes).await;
     // The shard replies to the first request after the second call, and then never again.
     let second = async {
         let Some((shard, ControlInput::Report(id))) = inputs.recv().await else {

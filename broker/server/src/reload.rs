@@ -142,8 +142,6 @@ impl Reload {
         hangups: &mut Signal,
         requests: &mut mpsc::Receiver<ReloadRequest>,
     ) -> ! {
-        let streams = self.config.stream_definitions();
-        control.broker().set_streams(streams).await;
         self.broker = Some(control.broker());
         tokio::spawn(control.broker().watch_streams());
         let mut ticker = tokio::time::interval(MAINTENANCE_INTERVAL);

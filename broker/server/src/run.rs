@@ -172,9 +172,11 @@ async fn serve(
     let security = (access, api_keys, certificates);
     let running = (listeners, engine, integration.clone());
     let reload = Reload::new(file, loaded, security, running);
-    integration.start(control.broker()).await;
     control.set_config(loaded.values.clone());
     control.set_overrides(loaded.overrides.clone());
+    // Requests run on this thread, so the integration gets the broker's handle before the first one.
+    control.serve_api();
+    integration.start(control.broker()).await;
     tokio::select! {
         never = reload.run(&control, &mut hangups, &mut reloads) => never,
         never = service::become_ready(config, &control) => never,
@@ -339,6 +341,8 @@ async fn start_control(
         },
     };
     let control = Control::start(settings, mailboxes).await?;
+    let streams = config.stream_definitions();
+    control.broker().set_streams(streams).await;
     control
         .track_slow_subscribers(config.slow_subs.settings())
         .await;

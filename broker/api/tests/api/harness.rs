@@ -59,16 +59,7 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
     let folder = tempfile::tempdir().unwrap();
     let config = broker_config::load(None, []).unwrap().config;
     let settings = ControlSettings {
-        node: Node {
-            name: "skein@here".to_owned(),
-            version: "0.1.0",
-            kernel: String::new(),
-            kernel_tls: false,
-            io: shard_runtime::IoBackend::IoUring,
-            started: SystemTime::now(),
-            listeners: vec![listener()],
-            open_files_max: 1024,
-        },
+        node: node(),
         api: Some("127.0.0.1:0".parse().unwrap()),
         guard: guard(ApiSettings {
             keys: Keys::parse(&keys()).unwrap().into(),
@@ -118,11 +109,25 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
     };
     let mailboxes = Shards::serve(&shards, silent);
     let control = Control::start(settings, mailboxes).await.unwrap();
+    control.serve_api();
     control.set_ready(true);
     Broker {
         control,
         _folder: folder,
         shards,
+    }
+}
+
+fn node() -> Node {
+    Node {
+        name: "skein@here".to_owned(),
+        version: "0.1.0",
+        kernel: String::new(),
+        kernel_tls: false,
+        io: shard_runtime::IoBackend::IoUring,
+        started: SystemTime::now(),
+        listeners: vec![listener()],
+        open_files_max: 1024,
     }
 }
 

@@ -9,6 +9,7 @@ import ssl
 import subprocess
 import urllib.error
 from functools import partial
+from itertools import count
 
 import pytest
 
@@ -217,6 +218,21 @@ def test_a_cluster_scales_down_as_the_guide_says(nodes):
     assert group(nodes[2])["voters"] == ["n2"]
     check(nodes[2], names)
     assert change(nodes[2], "warning")[0] == 200
+
+
+def test_a_rule_that_is_added_while_a_node_starts_reaches_all_nodes(nodes):
+    def add_rule():
+        name = f"r{next(numbers)}"
+        return call(starting, "POST", "/rules", {"id": name, "sql": 'SELECT * FROM "t"'})[0] == 200 and name
+
+    starting, numbers = nodes[2], count()
+    crash(starting)
+    address = starting.folder / "data/api.address"
+    address.unlink()
+    starting.spawn()
+    until(address.exists, "the API's port is bound", 40, pause=0.001)
+    confirmed = until(add_rule, "a rule is confirmed", 40, pause=0.001)
+    until(lambda: all(confirmed in rules(node) for node in nodes), "all nodes have the rule")
 
 
 def test_a_cluster_is_restored_as_the_guide_says_with_its_newest_archive(nodes):
