@@ -15,8 +15,10 @@ from collections.abc import Generator
 
 import pytest
 
+# Skein refuses a listener on this port in any configuration that leaves `api.bind` unset, such as a migrated one.
+DEFAULT_API_PORT = 18083
 # Below the range that the kernel gives to outgoing connections. The Rust tests reserve from the same range.
-PORTS = range(15000, 32000)
+PORTS = [port for port in range(15000, 32000) if port != DEFAULT_API_PORT]
 CLUSTERS_MAX = int(os.environ.get("E2E_CLUSTERS") or len(os.sched_getaffinity(0)))
 
 # Each process has its own order, so that a released port is rarely reused soon.

@@ -13,6 +13,7 @@ from bridges import await_status
 from broker import HOST, binary, free_port, until
 from databases import SECRET, Server
 from raw import RawClient
+from reservations import DEFAULT_API_PORT, PORTS
 
 pytestmark = pytest.mark.skein
 
@@ -119,6 +120,13 @@ def test_skein_decides_like_mosquitto(mosquitto, start):
     start(text=migrated(mosquitto.folder, "mosquitto", "copy.conf"))
     assert decisions(ports) == expected
     assert deliveries(ports) == deliveries(mosquitto.ports) == [0, 0, "b/1"]
+
+
+def test_a_listener_on_the_default_api_port_is_refused_and_no_test_gets_that_port(tmp_path):
+    (tmp_path / "m.conf").write_text(f"listener {DEFAULT_API_PORT} {HOST}\n")
+    done = skein(tmp_path, "config", "migrate", "--from", "mosquitto", "m.conf")
+    assert done.returncode == 1 and "already used by `api.bind`" in done.stderr
+    assert DEFAULT_API_PORT not in PORTS
 
 
 def test_a_websocket_listener_of_mosquitto_serves_any_path(start, tmp_path):
