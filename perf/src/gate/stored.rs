@@ -20,7 +20,8 @@ const PAYLOAD_BYTES: u16 = 256;
 const PAYLOAD: [u8; PAYLOAD_BYTES as usize] = [b'x'; PAYLOAD_BYTES as usize];
 
 const ROUNDS_FEW: u32 = 20;
-const ROUNDS_MANY: u32 = 520;
+/// The calls of startup and shutdown vary by about 100 between runs, which must be well within the tolerance.
+const ROUNDS_MANY: u32 = 2_020;
 
 const SESSIONS_FEW: u32 = 1_000;
 const SESSIONS_MANY: u32 = 10_000;
