@@ -116,6 +116,8 @@ def test_the_service_lets_the_broker_do_its_work(packages, tmp_path):
     # A Unix socket may be for a group.
     assert {"chown", "fchownat"} <= allowed
     used = {line.split(None, 1)[1].split("(")[0] for line in trace.read_text().splitlines() if "(" in line and "<..." not in line}
+    # strace prints "???" for a call whose thread the exit of the process kills on entry. That call never runs.
+    used.discard("???")
     assert {"io_uring_enter", "fdatasync"} <= used
     # The loader's own, before the service's program begins.
     assert used - allowed - {"execve"} == set()
