@@ -10,8 +10,8 @@ use axum::http::HeaderValue;
 use axum::middleware::Next;
 use axum::response::Response;
 use broker_control::FromNode;
-use serde_json::Value;
 use tracing::warn;
+use utoipa::openapi::Paths;
 
 use crate::auth::Caller;
 use crate::request::BASE;
@@ -29,10 +29,11 @@ const NAMES_BYTES_MAX: usize = 256;
 pub(super) struct KnownParameters(Arc<BTreeMap<String, Vec<String>>>);
 
 impl KnownParameters {
-    /// Reads them from the `OpenAPI` document.
-    pub(super) fn of(document: &Value) -> Self {
+    /// Reads them from the paths of the `OpenAPI` document.
+    pub(super) fn of(paths: &Paths) -> Self {
         let mut known = BTreeMap::new();
-        let paths = document["paths"].as_object().into_iter().flatten();
+        let paths = serde_json::to_value(paths).unwrap_or_default();
+        let paths = paths.as_object().into_iter().flatten();
         for (path, methods) in paths.filter(|(path, _)| *path != GATEWAY_COMMAND) {
             for (method, operation) in methods.as_object().into_iter().flatten() {
                 let parameters = operation["parameters"].as_array().into_iter().flatten();
