@@ -50,6 +50,26 @@ build_dist() {
     ROCKSDB_LIB_DIR=${ROCKSDB_LIB_DIR:-$(source_rocksdb)} build_from_source --profile dist --package broker-server
 }
 
+# `cargo build`, with a line of progress every half minute in place of a line for each crate.
+build_with_progress() {
+    local line bar='([0-9]+)/([0-9]+): (.*[^ ])' progress='' started=$SECONDS shown=$SECONDS
+    CARGO_TERM_PROGRESS_WHEN=always CARGO_TERM_PROGRESS_WIDTH=120 CARGO_TERM_COLOR=never cargo build "$@" 2>&1 |
+        stdbuf --output L tr '\r' '\n' |
+        # A status above 128 is a timeout: cargo is silent while a large crate compiles.
+        while IFS= read -r -t 5 line || [ $? -gt 128 ]; do
+            line=${line//$'\e[K'/}
+            if [[ $line =~ ^\ +Building\ .*\ $bar ]]; then
+                progress="${BASH_REMATCH[1]} of ${BASH_REMATCH[2]} steps; compiling ${BASH_REMATCH[3]}"
+            elif ! [[ $line =~ ^\ *$|^\ +(Building|Compiling|Download(ing|ed)|Fetch)\  ]]; then
+                printf '%s\n' "$line"
+            fi
+            if [ $((SECONDS - shown)) -ge "${SKEIN_PROGRESS_SECONDS:-30}" ] && [ -n "$progress" ]; then
+                shown=$SECONDS
+                say "$(printf '%d:%02d' $(((shown - started) / 60)) $(((shown - started) % 60))) $progress"
+            fi
+        done
+}
+
 say() {
     printf '%s: %s\n' "$SCRIPT" "$*"
 }

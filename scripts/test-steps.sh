@@ -126,7 +126,7 @@ docs() {
 
 # Everything that the default tier runs.
 build() {
-    cargo build --locked --workspace --bins --tests
+    build_with_progress --locked --workspace --bins --tests
 }
 
 # Plain `cargo test` has no time limit, though it names each test that has run for a minute.
