@@ -96,8 +96,9 @@ dashboard_lint() {
     SKEIN_SOURCES=$ROOT/broker npm run --silent check
 }
 
+# Builds every target with clippy as the compiler, see scripts/rustc-wrapper. Later steps use this build.
 lint() {
-    cargo clippy --locked --workspace --all-targets --keep-going -- -D warnings
+    SKEIN_LINT=1 build_with_progress --locked --workspace --all-targets --keep-going
 }
 
 # The broker compiles without each of its optional drivers.
