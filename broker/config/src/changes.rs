@@ -19,6 +19,9 @@ pub(crate) static COLLECTIONS: LazyLock<Vec<Key>> = LazyLock::new(collections);
 /// The file in `node.data_dir` that stores run-time changes.
 pub const CHANGES_FILE: &str = "changes.json";
 
+/// The author of the changes that keep the defaults of an earlier release on an upgraded broker.
+pub const UPGRADE_AUTHOR: &str = "an upgrade of Skein";
+
 /// The sections and fields that decide who may use the API.
 const CREDENTIALS: [(&str, &str); 3] =
     [("api", "key_file"), ("api", "keys"), ("dashboard", "users")];
@@ -34,6 +37,14 @@ pub struct Change {
     pub at: String,
     /// Which nodes it is for.
     pub scope: Scope,
+}
+
+impl Change {
+    /// Whether it only keeps the default of an earlier release. Any other value of its key takes precedence, also the file's.
+    #[must_use]
+    pub fn is_former_default(&self) -> bool {
+        self.by == UPGRADE_AUTHOR
+    }
 }
 
 /// Which nodes a change is for.
@@ -241,20 +252,37 @@ impl Changes {
             .map_err(|why| vec![Finding::new(&Origin::Default, why)])
     }
 
-    /// Builds the configuration layer of these changes.
+    /// Builds the configuration layer of these changes, without the former defaults.
     pub(crate) fn tree(&self) -> Result<Node, Vec<Finding>> {
         self.check_limits()?;
-        merged(self.0.iter().map(|(key, Change { value, by, at, .. })| {
-            let origin = Origin::Change {
-                by: Arc::from(by.as_str()),
-                at: Arc::from(at.as_str()),
-            };
-            let segments = segments(key);
-            let segments = segments
-                .ok_or_else(|| Finding::new(&origin, format!("`{key}` is not a valid key")))?;
-            parse_value(value, &origin).and_then(|value| wrap(segments, value))
-        }))
+        let changes = self.0.iter().filter(|(_, it)| !it.is_former_default());
+        merged(changes.map(|(key, change)| node_of(key, change)))
     }
+
+    /// Builds the layer of the former defaults whose keys `tree` lacks. None of them adds a gateway.
+    pub(crate) fn former_defaults(&self, tree: &Node) -> Result<Node, Vec<Finding>> {
+        let applies = |(key, change): &(&String, &Change)| {
+            let is_missing = |path: Vec<String>| {
+                let section = &path[..path.len().saturating_sub(1)];
+                tree.at(&path).is_none() && (section.len() < 2 || tree.at(section).is_some())
+            };
+            change.is_former_default() && segments(key).is_some_and(is_missing)
+        };
+        let defaults = self.0.iter().filter(applies);
+        merged(defaults.map(|(key, change)| node_of(key, change)))
+    }
+}
+
+/// A tree that has only this change.
+fn node_of(key: &str, Change { value, by, at, .. }: &Change) -> Result<Node, Finding> {
+    let origin = Origin::Change {
+        by: Arc::from(by.as_str()),
+        at: Arc::from(at.as_str()),
+    };
+    let segments = segments(key);
+    let segments =
+        segments.ok_or_else(|| Finding::new(&origin, format!("`{key}` is not a valid key")))?;
+    parse_value(value, &origin).and_then(|value| wrap(segments, value))
 }
 
 /// Whether `key` equals `of` or is a descendant of it.

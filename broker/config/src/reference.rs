@@ -24,7 +24,7 @@ listeners.tcp.default.bind = \"0.0.0.0:1883\"
 
 mqtt {
   max_packet_size = 16MB
-  session_expiry_interval = 1d
+  session_expiry_interval = 30d
 }
 
 include \"site.conf\"

@@ -78,7 +78,7 @@ fn an_empty_configuration_listens_on_loopback() {
     assert_eq!(config.mqtt.max_packet_size, ByteCount(1 << 20));
     assert_eq!(
         config.mqtt.session_expiry_interval,
-        Limit::At(Interval(Duration::from_hours(2)))
+        Limit::At(Interval(Duration::from_hours(14 * 24)))
     );
     assert_eq!(config.node.shards, Auto::Auto);
     assert_eq!(config.mqtt.server_keepalive, ServerKeepAlive::Disabled);

@@ -24,7 +24,7 @@ use crate::payload;
 pub(crate) struct Profile {
     pub(crate) name: String,
     pub(crate) version: Version,
-    /// Seconds that the session outlives a connection; before 5.0 the broker's default of two hours.
+    /// Seconds that the session outlives a connection; before 5.0 two hours, which no release's default is below.
     pub(crate) expiry_s: u32,
     /// Receive Maximum, MQTT 5 only.
     pub(crate) receive_maximum: Option<u16>,

@@ -80,7 +80,7 @@ pub fn from_mosquitto(file: &Path) -> Result<Migration, MigrationError> {
     draft.finish("Mosquitto")
 }
 
-/// Translates limits, with Mosquitto's defaults. Skein's defaults would refuse large messages and end sessions after two hours.
+/// Translates limits, with Mosquitto's defaults. Skein's defaults would refuse large messages and end sessions after 14 days.
 fn limits(global: &mut Section, draft: &mut Draft) {
     let packet = global
         .get("max_packet_size")

@@ -16,6 +16,7 @@ mod cores;
 mod data_dir;
 mod end;
 mod file_watch;
+mod former_defaults;
 mod gateways;
 mod listeners;
 mod logging;

@@ -13,12 +13,12 @@ use crate::{cluster, environment, start_check};
 /// Restores the scheduled archive, if any, and logs which settings that has changed. True if files may have changed.
 pub(crate) fn restore(file: Option<&Path>, config: &Config) -> bool {
     let data_dir = Path::new(&config.node.data_dir);
-    let before = read(data_dir);
+    let before = read_changes(data_dir);
     let merging = |archived: &[u8]| merge(file, config, &before, archived);
     if !broker_control::restore_scheduled_archive(data_dir, merging) {
         return false;
     }
-    let after = read(data_dir);
+    let after = read_changes(data_dir);
     let keys = after.keys_not_in(&before).join(", ");
     if !keys.is_empty() {
         info!(
@@ -36,7 +36,8 @@ pub(crate) fn restore(file: Option<&Path>, config: &Config) -> bool {
     true
 }
 
-fn read(data_dir: &Path) -> Changes {
+/// The stored run-time changes; empty if there are none.
+pub(crate) fn read_changes(data_dir: &Path) -> Changes {
     let text = fs::read_to_string(data_dir.join(CHANGES_FILE)).unwrap_or_default();
     Changes::parse(&text).unwrap_or_default()
 }
@@ -48,21 +49,34 @@ fn merge(
     present: &Changes,
     archived: &[u8],
 ) -> io::Result<()> {
-    let data_dir = Path::new(&config.node.data_dir);
-    let is_member =
-        !config.cluster.key_file.is_empty() && data_dir.join(cluster::CONSENSUS).exists();
-    let merged = match merged(file, present, archived, is_member) {
-        Ok(merged) => merged,
+    match merged(file, present, archived, is_member(config)) {
+        Ok(merged) => write_changes(config, present, &merged, "restore"),
         Err(reason) => {
             error!(
                 code = "settings_not_restored",
                 reason, "The settings of an archive can't be merged; the present ones stay"
             );
-            return Ok(());
+            Ok(())
         }
-    };
-    write_private(&data_dir.join(CHANGES_FILE), merged.to_string().as_bytes())?;
-    let [before, after] = [present.clone(), merged].map(|mut own| {
+    }
+}
+
+/// Whether the node has been a member of a cluster, and still is.
+fn is_member(config: &Config) -> bool {
+    let consensus = Path::new(&config.node.data_dir).join(cluster::CONSENSUS);
+    !config.cluster.key_file.is_empty() && consensus.exists()
+}
+
+/// Replaces the run-time changes before the broker runs, and adds a version to the node's history.
+pub(crate) fn write_changes(
+    config: &Config,
+    present: &Changes,
+    new: &Changes,
+    by: &str,
+) -> io::Result<()> {
+    let (data_dir, is_member) = (Path::new(&config.node.data_dir), is_member(config));
+    write_private(&data_dir.join(CHANGES_FILE), new.to_string().as_bytes())?;
+    let [before, after] = [present.clone(), new.clone()].map(|mut own| {
         own.0
             .retain(|_, it| !is_member || !matches!(it.scope, Scope::Cluster(_)));
         own
@@ -71,7 +85,7 @@ fn merge(
         return Ok(());
     }
     let change = ConfigChange {
-        by: "restore".to_owned(),
+        by: by.to_owned(),
         at: format!("{:.0}", Timestamp::now()),
         ..ConfigChange::default()
     };

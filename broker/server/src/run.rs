@@ -37,7 +37,7 @@ use crate::shards_settings::{memory_budget, shards_settings};
 use crate::signals::Signals;
 use crate::transports::transports;
 use crate::{
-    access, cluster, cores, data_dir, environment, logging, service, startup_log, telemetry,
+    access, cluster, cores, data_dir, environment, former_defaults, logging, service, startup_log, telemetry,
 };
 
 /// Runs until a signal ends the broker.
@@ -72,6 +72,8 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
         }
     }
     let loaded = restored.as_ref().unwrap_or(&loaded);
+    let upgraded = former_defaults::keep(loaded).then(load).transpose()?;
+    let loaded = upgraded.as_ref().unwrap_or(loaded);
     // The main thread keeps its full affinity set, which `available_cores` reads.
     let ended = std::thread::scope(|scope| {
         let control = Builder::new().name("control".to_owned());

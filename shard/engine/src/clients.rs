@@ -19,6 +19,7 @@ mod delivery_filter;
 mod delivery_rate;
 
 mod diagnostics;
+mod expiry;
 mod gaps;
 pub(crate) mod limit;
 mod listeners;
@@ -78,6 +79,7 @@ pub(crate) use self::connection::{Connection, UNARMED};
 pub(crate) use self::dedup::served;
 pub(crate) use self::deliver::Delivered;
 pub(crate) use self::diagnostics::{Refusal, topic_of, waited};
+pub(crate) use self::expiry::expiry_reason;
 pub(crate) use self::listeners::{Drain, Listeners};
 pub(crate) use self::pending::{
     Authorization, Authorized, EnhancedAuth, PendingPacket, Prefetching, ResumeCheck, Wait,

@@ -58,7 +58,7 @@ impl Default for ConnectLimits {
             client_id_bytes_max: u16::MAX,
             long_v31_client_ids: true,
             server_keep_alive_s: None,
-            session_expiry_default_s: 7_200,
+            session_expiry_default_s: 14 * 86_400,
             session_expiry_max_s: u32::MAX,
             inflight_max: 1_024,
             receive_max: 1_024,

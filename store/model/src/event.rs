@@ -156,6 +156,8 @@ pub enum Answer {
         inflight: u64,
         /// Size of the entries in flight.
         inflight_bytes: u64,
+        /// The entries of QoS 0.
+        qos0: u64,
         /// The shared subscriptions that the entries belong to.
         groups: Box<[GroupEntries]>,
     },

@@ -245,7 +245,7 @@ impl<'a, S: Source> Reader<'a, S> {
             let entry_key = EntryKey::decode(key);
             entry_key.is_ok_and(|entry_key| numbers.contains(&entry_key.number))
         };
-        let (mut entries, mut bytes) = (0, 0);
+        let (mut entries, mut bytes, mut qos0) = (0, 0, 0);
         let (mut inflight, mut inflight_bytes) = (0, 0);
         let mut groups = BTreeMap::new();
         let prefix = session.0.to_be_bytes();
@@ -257,6 +257,7 @@ impl<'a, S: Source> Reader<'a, S> {
                 if let Ok(entry) = Entry::read(key, value) {
                     size = self.cost_bytes(&entry);
                     is_sent |= entry.packet_id.is_some();
+                    qos0 += u64::from(entry.qos == Qos::AtMostOnce);
                     count_for_group(&mut groups, &entry, is_sent);
                 }
                 if is_sent {
@@ -273,6 +274,7 @@ impl<'a, S: Source> Reader<'a, S> {
             bytes,
             inflight,
             inflight_bytes,
+            qos0,
             groups: groups.into_values().collect(),
         })
     }

@@ -3,7 +3,7 @@
 //! | Kind | Client ID | Other fields |
 //! | --- | --- | --- |
 //! | `Client` | the client's | as named |
-//! | `Client`, [imported](ClientSession::is_imported) | the client's | the highest `epoch` |
+//! | `Client` with another [`ExpirySource`] than the client | the client's | one of the three highest values of `epoch` |
 //! | `Partial` | the client's | `is_arriving` |
 //! | `Ended` | the client's | `is_arriving`, and the zone `\0ended` |
 //! | `Stream` | `\0stream/NAME` | the metadata in `username`, and `undeclared_at` in `detached_at` |
@@ -45,7 +45,7 @@ pub struct ClientSession {
     pub detached_at: Option<UnixMillis>,
     /// The zone whose limits apply; empty if none.
     pub zone: Box<str>,
-    /// Empty in new records, except in those of [`Self::imported`].
+    /// In new records it only holds the [`ExpirySource`].
     pub legacy: LegacyOwnership,
 }
 
@@ -67,22 +67,55 @@ pub struct StreamDeclaration {
     pub undeclared_at: Option<UnixMillis>,
 }
 
-/// Marks an imported session. No cluster has reached this epoch, and every release keeps it until a client connects.
-const IMPORTED_EPOCH: u64 = u64::MAX;
+/// Who has chosen a session's expiry interval.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExpirySource {
+    /// An MQTT 5 client. Also any session that was last written by 0.5.0 or earlier, unless it is imported.
+    Client,
+    /// The setting of a gateway.
+    Gateway,
+    /// The broker that the session was copied from. No client has resumed it.
+    Import,
+    /// The setting for MQTT 3 clients.
+    Mqtt3,
+}
+
+impl ExpirySource {
+    /// Its mark in a record. No cluster has reached these epochs, and every release reads them.
+    const fn epoch(self) -> u64 {
+        match self {
+            Self::Client => 0,
+            Self::Gateway => u64::MAX - 2,
+            Self::Import => u64::MAX,
+            Self::Mqtt3 => u64::MAX - 1,
+        }
+    }
+}
+
+impl From<ExpirySource> for LegacyOwnership {
+    fn from(source: ExpirySource) -> Self {
+        let epoch = source.epoch();
+        Self { epoch, lane: None }
+    }
+}
 
 impl ClientSession {
     /// An empty record of a session that is copied from another broker.
     #[must_use]
     pub fn imported() -> Self {
-        let mut record = Self::default();
-        record.legacy.epoch = IMPORTED_EPOCH;
-        record
+        Self {
+            legacy: ExpirySource::Import.into(),
+            ..Self::default()
+        }
     }
 
-    /// Whether it was copied from another broker, and no client has resumed it.
+    /// Who has chosen `expiry_s`.
     #[must_use]
-    pub const fn is_imported(&self) -> bool {
-        self.legacy.epoch == IMPORTED_EPOCH
+    pub fn expiry_source(&self) -> ExpirySource {
+        use ExpirySource::{Client, Gateway, Import, Mqtt3};
+        let mut marked = [Gateway, Import, Mqtt3].into_iter();
+        let found = marked.find(|it| it.epoch() == self.legacy.epoch);
+        found.unwrap_or(Client)
     }
 }
 

@@ -73,7 +73,7 @@ section! {
         /// `auto`: 15 seconds for CONNECT, and keep-alive decides about later pauses.
         idle_timeout: Auto<Interval> = "auto"; in "1s..1h",
         /// Session expiry interval for MQTT 3.x clients with Clean Session 0.
-        session_expiry_interval: Limit<Interval> = "2h"; in "0s..infinity",
+        session_expiry_interval: Limit<Interval> = "14d"; in "0s..infinity",
         /// Upper limit for the Session Expiry Interval of MQTT 5.0 clients.
         max_session_expiry_interval: Limit<Interval> = "infinity"; in "0s..infinity",
         /// Upper limit for the expiry interval of every message.

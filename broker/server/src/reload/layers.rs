@@ -8,7 +8,7 @@ use broker_config::{Change, Changes, FileSnapshot, KEYS_MAX, Scope, is_at_or_bel
 use broker_control::{ConfigChange, NodeHistory, SharedConfig, changes_of};
 
 /// The scope of a single broker's changes.
-pub(super) const STANDALONE: Scope = Scope::Cluster(0);
+pub(crate) const STANDALONE: Scope = Scope::Cluster(0);
 
 /// This key can't be changed at run time, because the changes are stored in that directory.
 const DATA_DIR_KEY: &str = "node.data_dir";
@@ -62,7 +62,9 @@ impl Layers {
         }
         let mut merged = self.shared.clone();
         for (key, change) in &self.own.0 {
-            merged.set(key.clone(), change.clone());
+            if !(change.is_former_default() && merged.0.contains_key(key)) {
+                merged.set(key.clone(), change.clone());
+            }
         }
         merged
     }
@@ -113,6 +115,8 @@ impl Layers {
     ) -> anyhow::Result<()> {
         for (key, change) in entries(request, scope)? {
             match change {
+                // Another node's upgrade or an operator has come first.
+                Some(change) if change.is_former_default() && self.shared.0.contains_key(&key) => {}
                 Some(change) if change.scope == scope => self.shared.set(key, change),
                 Some(_) => {}
                 None if self.shared.reset(&key)

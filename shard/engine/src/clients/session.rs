@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shard_session::{Inbound, Outbound, Queue, SessionExpiry, Subscriptions, Will};
 use shard_topics::{Mark, SubscriptionId};
-use store_model::Number;
+use store_model::{ExpirySource, Number};
 use wire_message::{ClientId, Instant, PublisherId};
 
 use super::connection::Connection;
@@ -41,15 +41,15 @@ pub(crate) struct Session {
     pub(crate) created_at: Instant,
     /// When the connection was lost; meaningless while there is one.
     pub(crate) detached_at: Instant,
+    /// The interval that was granted. [`super::Clients::expiry_of`] has the one in force.
     pub(crate) expiry: SessionExpiry,
+    pub(crate) expiry_source: ExpirySource,
     /// Whether its filters are registered with their owners as persistent or transient. Removal must use the same value.
     pub(crate) mark: Mark,
     /// The zone of the listener that the client last connected through.
     pub(crate) zone: Zone,
     /// Whether it was recovered at startup and is not yet loaded.
     pub(crate) never_loaded: bool,
-    /// Whether it was copied from another broker, and no client has resumed it.
-    pub(crate) is_imported: bool,
 }
 
 /// Session fields that few clients need, boxed.
@@ -85,6 +85,11 @@ impl Session {
     /// Whether it is in the store.
     pub(crate) const fn is_stored(&self) -> bool {
         self.number.0 != 0
+    }
+
+    /// Whether it was copied from another broker, and no client has resumed it.
+    pub(crate) const fn is_imported(&self) -> bool {
+        matches!(self.expiry_source, ExpirySource::Import)
     }
 
     /// Whether the queue is empty, both in memory and on disk.

@@ -10,11 +10,11 @@ use wire_mqtt::{AckKind, PacketId, ReasonCode, Version};
 use super::Engine;
 use super::cluster::PROXY_OPEN_GRACE;
 use super::connect::Detach;
-use crate::clients::{Clients, Connection, TimerId, UNARMED, Wait, limit};
+use crate::clients::{Clients, Connection, TimerId, UNARMED, Wait, expiry_reason, limit};
 use crate::interface::{DeniedAction, DenyReason, LinkProgress, MemoryPressure, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{CONNACK_HOLD_MAX, PAUSE_GRACE_MAX, TIMERS_PER_TURN_MAX};
-use crate::metrics::{Discard, RefusalCause};
+use crate::metrics::RefusalCause;
 
 /// Asks the driver about a connection's link; `None` if it cannot tell.
 type Links<'a> = &'a mut dyn FnMut(ConnectionKey) -> Option<LinkProgress>;
@@ -312,16 +312,7 @@ impl Engine {
         session.armed = UNARMED;
         self.clients.backpressure.recheck(key);
         if session.connection.is_none() {
-            let session_end = session.expiry.ends_at(session.detached_at);
-            let will_due = session.will();
-            let will_due = will_due.map(|will| will.due(session.detached_at, session_end));
-            if session_end.is_some_and(|end| end <= now) {
-                self.end_session_for(key, Discard::SessionExpired, now, out);
-                return;
-            }
-            if will_due.is_some_and(|due| due <= now) {
-                self.publish_will(key, now);
-            }
+            self.offline_timer(key, now, out);
         } else {
             // While nothing waits for a member of a group, the others are doing its work.
             let mut ids = session.subscriptions.as_slice().iter();
@@ -354,6 +345,19 @@ impl Engine {
         }
     }
 
+    /// Ends an offline session or publishes its will, if that is due.
+    fn offline_timer(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
+        let Some(session) = self.clients.sessions.get(key) else {
+            return;
+        };
+        let (session_end, will_due) = self.clients.deadlines_of(session);
+        if session_end.is_some_and(|end| end <= now) {
+            self.end_session_for(key, expiry_reason(session.expiry_source), now, out);
+        } else if will_due.is_some_and(|due| due <= now) {
+            self.publish_will(key, now);
+        }
+    }
+
     /// Forgets messages of a connected client whose PUBREL has not come in time.
     fn expire_awaited_pubrels(&mut self, key: SessionKey, now: Instant) {
         let limits = self.clients.inbound_limits(key);
@@ -380,9 +384,7 @@ impl Engine {
             });
             return released.into_iter().chain(retry).min();
         }
-        let session_end = session.expiry.ends_at(session.detached_at);
-        let will_due = session.will();
-        let will_due = will_due.map(|will| will.due(session.detached_at, session_end));
+        let (session_end, will_due) = self.clients.deadlines_of(session);
         session_end.into_iter().chain(will_due).min()
     }
 

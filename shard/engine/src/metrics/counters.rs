@@ -33,7 +33,7 @@ macro_rules! counters {
                 let retired = RETIRED.map(|name| (name, "Always zero; kept for compatibility.", 0));
                 let refusals = RefusalCause::ALL.iter().map(|cause| cause.metric()).zip(self.refusals);
                 let refusals = refusals.map(|((name, help), count)| (name, help, count));
-                let discards = Discard::ALL.iter().map(|it| (it.metric(), self.discards.count(*it)));
+                let discards = Discard::ALL.iter().map(|it| (it.metric(), self.discards.metric_value(*it)));
                 let discards = discards.map(|((name, help), count)| (name, help, count));
                 live.into_iter().chain(refusals).chain(discards).chain(retired)
             }

@@ -68,6 +68,8 @@ reasons! {
     SessionEnded = "session_ended", Requested;
     /// The session expired while its client was offline
     SessionExpired = "session_expired", Requested;
+    /// An MQTT 3 or MQTT-SN client stayed offline for longer than the broker's `session_expiry_interval`
+    SessionTimeout = "session_timeout", Loss;
     /// The message expired
     Expired = "expired", Requested;
     /// The message exceeded the client's Maximum Packet Size
@@ -133,6 +135,12 @@ impl Discards {
     #[must_use]
     pub const fn count(&self, reason: Discard) -> u64 {
         self.0[reason as usize].count
+    }
+
+    /// The value of the metric for `reason`. That of `session_expired` covers all sessions, whoever chose their interval.
+    pub(super) fn metric_value(&self, reason: Discard) -> u64 {
+        let included = (reason == Discard::SessionExpired).then_some(Discard::SessionTimeout);
+        self.count(reason) + included.map_or(0, |it| self.count(it))
     }
 
     /// The reasons that have occurred, each with its count and its latest holder.

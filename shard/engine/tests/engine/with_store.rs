@@ -45,6 +45,7 @@ mod real_clients;
 mod resume_acl;
 mod retained_crashes;
 mod rules;
+mod session_expiry;
 mod sessions;
 mod stored;
 mod stored_queue;

@@ -200,9 +200,9 @@ fn session_expiry_in_every_version() {
     const NEVER: u32 = u32::MAX;
     for (version, clean_start, asked, cap, in_force, told) in [
         (Version::V31, true, None, NEVER, 0, None),
-        (Version::V31, false, None, NEVER, 7_200, None),
+        (Version::V31, false, None, NEVER, 14 * 86_400, None),
         (Version::V311, true, None, 10, 0, None),
-        (Version::V311, false, None, 10, 7_200, None),
+        (Version::V311, false, None, 10, 14 * 86_400, None),
         (Version::V5, true, None, NEVER, 0, None),
         (Version::V5, false, None, NEVER, 0, None),
         (Version::V5, true, Some(5), NEVER, 5, None),

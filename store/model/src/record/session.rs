@@ -24,7 +24,7 @@ pub struct Session<'a> {
     /// The time of disconnection; `None` while connected. If it is `None` at startup, the expiry interval counts
     /// from startup, because the time of shutdown is unknown.
     pub detached_at: Option<UnixMillis>,
-    /// The claim epoch in a cluster of version 0.1 or 0.2; otherwise 0.
+    /// The claim epoch in a cluster of version 0.1 or 0.2; otherwise the mark of an [`crate::ExpirySource`].
     pub epoch: u64,
     /// Whether the session is only partly written. Startup does not restore it.
     pub is_arriving: bool,

@@ -17,7 +17,7 @@ section! {
         /// Topics whose IDs clients know in advance.
         predefined: Vec<PredefinedTopicConfig>,
         /// How long a session that is not clean outlives its connection.
-        session_expiry_interval: Interval = "2h",
+        session_expiry_interval: Interval = "14d",
         /// Which accepted UDP clients must prove their address before they get more than three times what they sent; `remote` exempts loopback.
         validate_address: ValidateAddress = "remote",
     }

@@ -9,6 +9,7 @@ export const discardReasons = (): Record<string, string | undefined> => ({
   memory_limit: t("A session was ended to free memory"),
   session_ended: t("The session ended with its connection, by a clean start or by an operator"),
   session_expired: t("The session expired while its client was offline"),
+  session_timeout: t("An MQTT 3 or MQTT-SN client stayed offline for longer than the broker's session_expiry_interval"),
   expired: t("The message expired"),
   too_large: t("The message exceeded the client's Maximum Packet Size"),
   revoked: t("The ACL no longer allowed the subscription"),

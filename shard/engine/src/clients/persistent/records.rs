@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use store_model::{
-    ClientSession, DelayedKey, Due, LegacyOwnership, Number, Operation, PutSession,
+    ClientSession, DelayedKey, Due, Number, Operation, PutSession,
     PutSubscription, PutWill, SessionKind, Subscription, canonical_filter,
 };
 use wire_message::{ClientId, Instant, Message, Qos};
@@ -44,7 +44,7 @@ impl Clients {
                 expiry_s: session.expiry.interval_s(),
                 detached_at: detached_at.then(|| clock.at(session.detached_at)),
                 zone: self.listeners.stored_zone_name(session.zone).into(),
-                legacy: LegacyOwnership::default(),
+                legacy: session.expiry_source.into(),
             }),
         };
         self.store.push(Operation::PutSession(Box::new(head)));

@@ -264,7 +264,7 @@ impl Clients {
                 .keep_alive_percent;
             let connection = shard_rules::Connection {
                 keep_alive_s: connection.keep_alive.interval_s(percent),
-                session_expiry_s: session.expiry.interval_s(),
+                session_expiry_s: self.expiry_of(session).interval_s(),
                 ..self.event_connection(&client, connection, self.cluster.proxy_address(key))
             };
             let event = Event::Ping(&connection);

@@ -41,7 +41,7 @@ impl Engine {
         let session = existing.and_then(|key| self.clients.sessions.get(key));
         let is_same =
             session.map(|it| self.info.clock.at(it.detached_at)) == copy.record.detached_at;
-        if session.is_some_and(|it| !it.is_imported) || copy.is_append && !is_same {
+        if session.is_some_and(|it| !it.is_imported()) || copy.is_append && !is_same {
             return Err(CopyOutcome::Kept);
         }
         if let Some(key) = existing {
@@ -187,14 +187,6 @@ impl Engine {
 }
 
 impl Clients {
-    /// Counts a resumed session. If it was a copy, it is now its client's own.
-    pub(crate) fn count_resumed(&mut self, key: SessionKey) {
-        self.counters.session_resumed += 1;
-        if let Some(session) = self.sessions.get_mut(key) {
-            session.is_imported = false;
-        }
-    }
-
     /// Appends the leading messages that fit, and returns their number. Nothing is evicted, so that a repeated copy changes nothing.
     fn enqueue_copies(
         &mut self,

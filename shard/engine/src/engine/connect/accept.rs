@@ -5,7 +5,7 @@ use shard_session::{
     ConnectLimits, Inbound, KeepAlive, Negotiated, Outbound, Queue, Subscriptions,
 };
 use shard_topics::{Mark, SubscriptionId};
-use store_model::Number;
+use store_model::{ExpirySource, Number};
 use wire_message::{ClientId, Instant, PublisherId};
 use wire_mqtt::{Connack, ConnackProperties, Connect, Packet, ReasonCode};
 
@@ -94,7 +94,7 @@ impl Engine {
             connection.clean_start = negotiated.clean_start;
         }
         if session_present {
-            self.clients.count_resumed(session);
+            self.clients.counters.session_resumed += 1;
             self.revoke_on_resume(session, &denied, out);
             self.set_group_presence(session, true, out);
             self.clients.signal(session, Signal::Resumed);
@@ -187,6 +187,7 @@ impl Engine {
             created_at: now,
             detached_at: now,
             expiry: negotiated.session_expiry,
+            expiry_source: ExpirySource::Client,
             mark: if is_stored {
                 Mark::Persistent
             } else {
@@ -194,7 +195,6 @@ impl Engine {
             },
             zone: Zone::default(),
             never_loaded: false,
-            is_imported: false,
         })
     }
 
@@ -242,7 +242,7 @@ impl Engine {
             let took = now.since(core::mem::replace(&mut connection.accepted_at, now));
             self.clients.latencies.connect.count(took, 1);
         }
-        let zone = self.clients.zone_at(key);
+        let (zone, expiry_source) = (self.clients.zone_at(key), self.clients.expiry_source(key));
         let grant = identity.grant.full.as_ref();
         if let Some(tenant) = grant.and_then(|grant| grant.tenant.as_ref())
             && let Some(connection) = self.clients.connections.get_mut(key)
@@ -262,7 +262,7 @@ impl Engine {
         session.connection = Some(key);
         session.set_identity(identity);
         session.update_tenant();
-        session.expiry = negotiated.session_expiry;
+        (session.expiry, session.expiry_source) = (negotiated.session_expiry, expiry_source);
         session.outbound.resume(negotiated.window);
         session.outbound.set_adaptive(negotiated.is_window_adaptive);
         session

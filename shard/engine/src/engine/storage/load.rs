@@ -284,6 +284,7 @@ impl Engine {
                     inflight,
                     inflight_bytes,
                     groups,
+                    ..
                 },
             ) => {
                 let (waiting, inflight) = ((entries, bytes), (inflight, inflight_bytes));

@@ -8,7 +8,7 @@ use store_model::{
 };
 use wire_message::{FilterTarget, Instant, PublisherId, ShardId, TopicFilter};
 
-use crate::clients::{Session, UNARMED, from_record};
+use crate::clients::{Session, UNARMED, expiry_reason, from_record};
 use crate::engine::Engine;
 use crate::engine::subscribe::counts_as_wildcard;
 use crate::interface::{Interested, Outputs, Retaining, RingMessage};
@@ -78,10 +78,12 @@ impl Engine {
             self.end_session(earlier, now, out);
         }
         let clock = self.clients.store.clock();
-        let expiry = SessionExpiry::of(record.expiry_s);
+        let (granted, source) = (SessionExpiry::of(record.expiry_s), record.expiry_source());
+        let zone = self.clients.listeners.zone_named(&record.zone);
+        let expiry = self.clients.expiry_in_force(granted, source, zone);
         let detached_at = record.detached_at.map_or(now, |at| clock.instant(at));
         if expiry.ends_at(detached_at).is_some_and(|end| end <= now) {
-            self.end_restored(stored, now);
+            self.end_restored(stored, expiry_reason(source), now);
             return Vec::new();
         }
         if record.detached_at.is_none() {
@@ -128,10 +130,10 @@ impl Engine {
             created_at: now,
             detached_at: record.detached_at.map_or(now, |at| clock.instant(at)),
             expiry: SessionExpiry::of(record.expiry_s),
+            expiry_source: record.expiry_source(),
             mark: Mark::Persistent,
             zone: self.clients.listeners.zone_named(&record.zone),
             never_loaded: true,
-            is_imported: record.is_imported(),
         };
         if let Some(will) = will_of(stored) {
             session.set_will(will);
@@ -149,14 +151,14 @@ impl Engine {
     }
 
     /// Removes a stored session that expired while the broker was down, and publishes its will.
-    fn end_restored(&mut self, stored: &StoredSession, now: Instant) {
+    fn end_restored(&mut self, stored: &StoredSession, reason: Discard, now: Instant) {
         let session = stored.number;
         self.clients.counters.session_terminated += 1;
         if let Some(will) = &will_of(stored) {
             self.publish_will_of(Some(session), will, Retaining::RecoveredWill, now);
         }
         self.backlog_handler()
-            .restore_ended(stored, Discard::SessionExpired);
+            .restore_ended(stored, reason);
     }
 
     /// Restores a subscription, appending the updates for other shards to `others`.

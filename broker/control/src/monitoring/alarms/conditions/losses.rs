@@ -1,6 +1,6 @@
 //! Alarms that begin with the first occurrence: acknowledged messages were dropped, many subscriptions were revoked, or memory is short.
 
-use shard_engine::Counters;
+use shard_engine::{Counters, Discard};
 
 use super::{Condition, Observation, State};
 use crate::shards::Snapshot;
@@ -52,13 +52,21 @@ fn messages_dropped(observation: &Observation<'_>, state: impl Fn(bool) -> State
     let reasons: Vec<_> = losses()
         .map(|(reason, count, _)| format!("{}: {count}", reason.name()))
         .collect();
+    let advice: String = losses().filter_map(advice).collect();
     let message = format!(
-        "{total} acknowledged messages were dropped ({}); the log and `/api/v5/drops` name what held them",
+        "{total} acknowledged messages were dropped ({}); the log and `/api/v5/drops` name what held them{advice}",
         reasons.join(", ")
     );
     let condition =
         Condition::new("messages_dropped", state(total > 0), message).with("messages", total);
     losses().fold(condition, |it, (reason, count, _)| {
         it.with(reason.name(), count)
+    })
+}
+
+/// What the alarm adds about a reason whose remedy is not obvious.
+fn advice((reason, _, _): (Discard, u64, &str)) -> Option<String> {
+    (reason == Discard::SessionTimeout).then(|| {
+        "; to keep offline sessions longer, raise `mqtt.session_expiry_interval`, or that of the MQTT-SN gateway".to_owned()
     })
 }

@@ -321,6 +321,7 @@ impl Engine {
         let mut obsolete = BTreeSet::new();
         if let Some(at) = detached_at {
             (session.detached_at, session.expiry) = (at, SessionExpiry::of(record.expiry_s));
+            session.expiry_source = record.expiry_source();
             for id in session
                 .subscriptions
                 .as_slice()

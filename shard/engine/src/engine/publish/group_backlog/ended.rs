@@ -64,7 +64,8 @@ impl BacklogHandler<'_> {
         let groups = self.group_backlog.holders.groups_of(Holder::Session(key));
         let session = self.clients.sessions.get(key)?;
         let disk = session.disk.as_ref();
-        let needs_search = disk.is_some_and(|it| it.needs_search)
+        // Only the store knows the QoS of the entries, which decides whether a timeout has lost anything.
+        let needs_search = disk.is_some_and(|it| it.needs_search || reason == Discard::SessionTimeout)
             || session.never_loaded && disk.is_none_or(|it| !it.is_measured);
         let has_begun = session.outbound.deliveries().any(Delivery::is_group_qos2);
         if groups.is_empty() && !needs_search && !has_begun {
@@ -137,8 +138,14 @@ impl BacklogHandler<'_> {
         self.release_drained(group);
     }
 
-    /// Deletes an ended session and reports its `count` messages, unless a search finds that some of them can still move.
-    pub(super) fn delete_ended(&mut self, session: Number, count: u64, groups: &[GroupEntries]) {
+    /// Deletes an ended session and reports its `count` messages, `qos0` of them unacknowledged, unless a search finds
+    /// that some can still move.
+    pub(super) fn delete_ended(
+        &mut self,
+        session: Number,
+        (count, qos0): (u64, u64),
+        groups: &[GroupEntries],
+    ) {
         let ended = self.group_backlog.ended.get_mut(&session);
         if ended.is_some_and(|it| core::mem::take(&mut it.needs_search))
             && self.hold_entries(Holder::Ended(session), groups)
@@ -152,7 +159,9 @@ impl BacklogHandler<'_> {
         let (counters, client) = (&mut self.clients.counters, ended.client.as_str());
         counters.delivery_dropped += count;
         counters.delivery_dropped_session_ended += count;
-        counters.discard(ended.reason, count - begun, client);
+        let harmless = if ended.reason == Discard::SessionTimeout { qos0 } else { 0 };
+        counters.discard(ended.reason, count - begun - harmless, client);
+        counters.discard(Discard::SessionExpired, harmless, client);
         counters.discard(Discard::GroupQos2, begun, client);
         for entries in groups {
             self.clients

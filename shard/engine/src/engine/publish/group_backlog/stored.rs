@@ -134,11 +134,12 @@ impl BacklogHandler<'_> {
             if let Answer::Measured {
                 entries,
                 inflight,
+                qos0,
                 groups,
                 ..
             } = answer
             {
-                self.delete_ended(session, entries + inflight, &groups);
+                self.delete_ended(session, (entries + inflight, qos0), &groups);
             } else {
                 let due = self.clients.now + OFFER_INTERVAL;
                 self.group_backlog.reads.failed.push_back((due, session));
