@@ -8,6 +8,9 @@ use crate::broker::{Broker, CliError, Query, encoded, outcome};
 use crate::escape::one_line;
 use crate::{ClientState, ClientsCommand, Outcome, SubscriptionsCommand};
 
+/// The rows of `--longest` without a limit.
+const LONGEST_ROWS: usize = 20;
+
 /// Runs `skein clients`.
 ///
 /// # Errors
@@ -47,6 +50,7 @@ fn list(
         address,
         listener,
         state,
+        longest,
         limit,
         broker,
     } = command
@@ -59,6 +63,8 @@ fn list(
     query.add("ip_address", address.map(|it| it.to_string()).as_deref());
     query.add("listener", listener.as_deref());
     query.add("conn_state", state.map(ClientState::name));
+    query.add("sort", longest.then_some("mqueue_len"));
+    let limit = if *longest && *limit == usize::MAX { LONGEST_ROWS } else { *limit };
     let json = broker.json;
     let broker = Broker::of(broker, environment)?;
     let mut line = |cells: [&str; 6]| {
@@ -70,7 +76,7 @@ fn list(
     if !json {
         line(["CLIENT", "USER", "ADDRESS", "LISTENER", "WAITING", "SINCE"])?;
     }
-    broker.rows("/api/v5/clients", &query, *limit, |client| {
+    broker.rows("/api/v5/clients", &query, limit, |client| {
         let text = |name: &str| one_line(client[name].as_str().unwrap_or("-"));
         let (address, at) = if client["connected"] == true {
             let address = format!("{}:{}", text("ip_address"), client["port"]);

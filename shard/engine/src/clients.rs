@@ -60,7 +60,7 @@ use crate::streams::Streams;
 use self::delivery_acl::FilteredSessions;
 use self::diagnostics::Diagnostics;
 use self::memory::MemoryGuard;
-use self::persistent::Writing;
+use self::persistent::{Eviction, Writing};
 use self::session_ids::SessionIds;
 
 use self::tap::Tap;
@@ -134,6 +134,7 @@ pub(crate) struct Clients {
     pub(crate) unbatched: Vec<Subscriber>,
     /// The message currently being delivered to stored sessions.
     pub(crate) writing: Writing,
+    eviction: Box<Eviction>,
     /// Connections with a session.
     live: u64,
     /// Messages in all queues.
@@ -174,6 +175,7 @@ impl Clients {
             answers: Vec::new(),
             unbatched: Vec::new(),
             writing: Writing::default(),
+            eviction: Box::default(),
             live: 0,
             queued: 0,
             by_id: SessionIds::new(),

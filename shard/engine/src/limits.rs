@@ -252,8 +252,18 @@ pub const COUNTS_MAX: usize = 16;
 /// whole quota by itself.
 pub const COUNTED_TENANTS_MAX: usize = 100_000;
 
-/// Sessions searched per message for a queue of the largest tenant. The next message continues the search.
-pub const EVICTION_STEPS_MAX: usize = 256;
+/// Sessions searched per turn for the longest offline queues. The next turn continues the search.
+pub const EVICTION_STEPS_MAX: usize = 4096;
+
+/// The longest queues that one search keeps. Shorter ones wait for the next search.
+pub const EVICTION_QUEUES_MAX: usize = 4096;
+
+/// The queues that give up messages at the same time, each with one read of the store. The others wait.
+pub const EVICTION_READS_MAX: usize = 8;
+
+/// Short queues may exceed the limit for all queues by this fraction of it, and always by 64 MB, until the longest ones
+/// have made room. Beyond that, their new messages are dropped too.
+pub const BORROWED_FRACTION_MAX: u64 = 8;
 
 /// Sessions scanned per turn for unmeasured queues. Full: continues in the next turn.
 pub const COUNT_STEPS_MAX: usize = 1024;

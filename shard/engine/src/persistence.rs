@@ -42,7 +42,7 @@ pub(crate) use self::loading::{Inflight, InflightKind, Loading, split};
 pub(crate) use self::message_range::{CONFIRMED, CONFIRMED_RANGE, MessageRange};
 pub(crate) use self::pacer::Pacer;
 pub(crate) use self::promises::PromiseId;
-pub(crate) use self::quota::{ENTRY_BYTES, Quota, part_bytes};
+pub(crate) use self::quota::{ENTRY_BYTES, QueueLength, Quota, part_bytes};
 pub(crate) use self::reads::{ReadKind, Reader};
 pub(crate) use self::session_state::{InboundQos2, Qos0, StoredState};
 pub(crate) use self::waiters::{DurableWaiter, Watermarks};

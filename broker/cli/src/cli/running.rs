@@ -78,6 +78,9 @@ pub enum ClientsCommand {
         /// Only connected or only disconnected clients
         #[arg(long, value_enum)]
         state: Option<ClientState>,
+        /// Only the clients with the most queued messages, longest queue first: 20, or as many as --limit says, up to 1,000
+        #[arg(long)]
+        longest: bool,
         /// Maximum number of rows
         #[arg(long, default_value_t = usize::MAX, hide_default_value = true)]
         limit: usize,

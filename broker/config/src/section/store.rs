@@ -26,8 +26,8 @@ section! {
         reserve_bytes: ByteCount = "1GB"; in "0B..1024GB",
         /// Memory for the store's write buffers and read cache. More speeds up a large store.
         memory_bytes: ByteCount = "32MB"; in "8MB..64GB",
-        /// Maximum bytes of all session queues on disk, including follower copies; a message that several share counts once. Beyond that, new messages for offline
-        /// sessions, and for connected ones with more than 16MB on disk, are dropped until a sixteenth is free. Each shard has an equal
+        /// Maximum bytes of all session queues on disk, including follower copies; a message that several share counts once. Beyond that, the longest queues
+        /// lose messages, so that shorter ones lose none. Each shard has an equal
         /// part. `auto`: half of the disk, because compaction needs as much again.
         max_waiting_bytes: Auto<Limit<ByteCount>> = "auto"; in "1MB..infinity",
         /// Number of threads that read queues, streams and the sessions of a partition. `auto`: one per four shards, at most 16.

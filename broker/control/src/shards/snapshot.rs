@@ -165,12 +165,21 @@ impl Snapshot {
     pub(crate) fn discards_since(&self, before: Option<&Self>) -> Discards {
         let (none, mut new) = (Discards::default(), Discards::default());
         new.add_since(&self.discards, before.map_or(&none, |it| &it.discards));
-        for (number, shard) in self.latest_reports() {
+        for shard in self.shard_discards_since(before) {
+            new.add(&shard);
+        }
+        new
+    }
+
+    /// The discards of each shard since an earlier snapshot.
+    pub(crate) fn shard_discards_since(&self, before: Option<&Self>) -> impl Iterator<Item = Discards> {
+        self.latest_reports().map(move |(number, shard)| {
+            let (none, mut new) = (Discards::default(), Discards::default());
             let earlier = before.and_then(|it| it.latest_reports().find(|it| it.0 == number));
             let earlier = earlier.map_or(&none, |(_, it)| &it.counters.discards);
             new.add_since(&shard.counters.discards, earlier);
-        }
-        new
+            new
+        })
     }
 
     /// Latency histograms of all shards, added up.

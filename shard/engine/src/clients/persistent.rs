@@ -4,6 +4,7 @@ mod ack_queue;
 mod deferred;
 mod deliver;
 mod entries;
+mod eviction;
 mod invariants;
 mod load;
 mod overflow;
@@ -16,5 +17,6 @@ mod records;
 mod recount;
 
 pub(crate) use self::entries::{MovedEntry, Writing};
+pub(crate) use self::eviction::Eviction;
 pub(crate) use self::queue::order;
 pub(crate) use self::records::{from_record, to_record};

@@ -20,6 +20,8 @@ pub(crate) enum TimerId {
     Denials,
     /// Delayed publishes.
     Delayed,
+    /// Evicting from the longest queues.
+    Eviction,
     /// Disconnecting the clients of stopped listeners.
     ListenerDrain,
     /// Messages that wait for absent members of shared subscriptions.
@@ -55,6 +57,7 @@ impl TimerId {
             Self::InternalRetry(key) => (6, key.to_bits()),
             Self::Subscribe(key) => (7, key.to_bits()),
             Self::GroupBacklog => (2, 16),
+            Self::Eviction => (2, 17),
             Self::Delayed => (2, 0),
             Self::Retained => (2, 1),
             Self::Stop => (2, 2),
@@ -86,6 +89,7 @@ impl TimerId {
             (2, 15) => Self::Memory,
             (3, key) => Self::Internal(InternalKey::from_bits(key)),
             (2, 16) => Self::GroupBacklog,
+            (2, 17) => Self::Eviction,
             (6, key) => Self::InternalRetry(InternalKey::from_bits(key)),
             (7, key) => Self::Subscribe(SubscribeKey::from_bits(key)),
             _ => unreachable!("the wheel gives back what `to_bits` made"),

@@ -43,6 +43,7 @@ impl Engine {
                 TimerId::Connection(key) => self.connection_timer(key, links, now, out),
                 TimerId::Denials => self.clients.report_suppressed(out),
                 TimerId::Delayed => self.publish_delayed(now),
+                TimerId::Eviction => self.clients.eviction_timer(),
                 TimerId::ListenerDrain => self.continue_listener_drain(now, out),
                 TimerId::GroupBacklog => self.group_backlog_timer(now, out),
                 TimerId::Internal(key) => self.stored_publisher().read_dedup_records(key),

@@ -5,6 +5,7 @@ use store_model::limits::SHARED_ENTRY_BYTES_MAX;
 use wire_message::{ClientId, Message};
 
 use super::shares::{Shares, TenantId};
+use crate::limits::BORROWED_FRACTION_MAX;
 use crate::metrics::Discard;
 
 /// The size of a queue entry without its message.
@@ -16,20 +17,30 @@ pub(crate) const ENTRY_BYTES: u64 = SHARED_ENTRY_BYTES_MAX as u64;
 /// accumulate. A full quota stays full until a sixteenth is free, so that each queue has one gap
 /// instead of many.
 ///
-/// With isolated tenants, a full quota stops only the largest. The others take their room from it.
+/// A full quota stops only the longest queues of the largest tenants; without isolation, all clients are one tenant.
+/// Every other queue borrows the room that it needs, and the longest ones give up their oldest messages for it.
 #[derive(Debug)]
 pub(crate) struct Quota {
     bytes: u64,
+    sessions: u64,
     /// The limit including follower copies.
     configured_max: u64,
     max: u64,
     is_full: bool,
     /// Present if tenants are isolated.
     shares: Option<Box<Shares>>,
-    /// The bytes admitted beyond the limit, which the largest tenants have yet to give up.
-    overshoot: u64,
-    /// The session index at which the search for their queues resumes.
-    pub(crate) eviction_cursor: u32,
+    /// The bytes admitted beyond the limit, which the longest queues have yet to give up.
+    borrowed: u64,
+    /// The length from which a queue is among the longest. `None` until they are ranked, each time that the quota fills.
+    long_bytes: Option<u64>,
+}
+
+/// A session's queue as the quota ranks it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct QueueLength {
+    pub(crate) tenant: TenantId,
+    /// With the whole size of shared messages, so that a queue is no shorter for being one of many that subscribe to everything.
+    pub(crate) bytes: u64,
 }
 
 /// The quota as one tenant's sessions are charged to it.
@@ -43,12 +54,13 @@ impl Quota {
     pub(super) const fn new(max: u64, shares: Option<Box<Shares>>) -> Self {
         Self {
             bytes: 0,
+            sessions: 0,
             configured_max: max,
             max,
             is_full: false,
             shares,
-            overshoot: 0,
-            eviction_cursor: 0,
+            borrowed: 0,
+            long_bytes: None,
         }
     }
 
@@ -72,6 +84,7 @@ impl Quota {
     /// Counts a session that begins or, with -1, ends.
     #[inline]
     pub(crate) fn count_session(&mut self, client: &ClientId, change: i64) {
+        self.sessions = self.sessions.wrapping_add_signed(change);
         if let Some(shares) = &mut self.shares {
             let tenant = shares.tenant_of(client);
             shares.add(tenant, change, 0);
@@ -84,58 +97,81 @@ impl Quota {
         shares.is_none_or(|it| it.admits_session(it.tenant_of(client)))
     }
 
-    /// The bytes above the shard's limit or the tenant's.
+    /// The bytes above the shard's limit or the tenant's that the longest queues will not repay.
     pub(crate) fn excess(&self, tenant: TenantId) -> u64 {
         let own = self.shares.as_ref().map_or(0, |it| it.excess(tenant, 0));
-        own.max(self.bytes.saturating_sub(self.max))
+        own.max(self.above().saturating_sub(self.borrowed))
     }
 
-    /// Whether a limit stops the tenant's messages.
-    pub(crate) fn is_full_for(&self, tenant: TenantId) -> bool {
-        self.is_full() && !self.may_borrow(tenant, 0)
-            || self.shares.as_ref().is_some_and(|it| it.is_full(tenant))
+    const fn above(&self) -> u64 {
+        self.bytes.saturating_sub(self.max)
     }
 
-    /// Admits `more` bytes of a tenant, or names the limit that stops them.
-    pub(crate) fn admit(&mut self, tenant: TenantId, more: u64) -> Result<(), Discard> {
+    /// Whether a limit stops a queue's messages.
+    pub(crate) fn is_full_for(&self, queue: QueueLength) -> bool {
+        self.is_full() && !self.may_borrow(queue, 0)
+            || self.shares.as_ref().is_some_and(|it| it.is_full(queue.tenant))
+    }
+
+    /// Whether [`Self::admit`] needs [`Self::set_longest`] to decide about `more` bytes.
+    #[inline]
+    pub(crate) const fn needs_ranking(&self, more: u64) -> bool {
+        !self.has_room(more) && self.long_bytes.is_none()
+    }
+
+    /// Admits a message that takes `more` bytes and gives its queue this length, or names the limit that stops it.
+    pub(crate) fn admit(&mut self, queue: QueueLength, more: u64) -> Result<(), Discard> {
         if self
             .shares
             .as_mut()
-            .is_some_and(|it| !it.admits(tenant, more))
+            .is_some_and(|it| !it.admits(queue.tenant, more))
         {
             return Err(Discard::TenantQuota);
         }
         if self.admits(more) {
+            self.long_bytes = None;
             return Ok(());
         }
-        if !self.may_borrow(tenant, more) {
+        if !self.may_borrow(queue, more) {
             return Err(Discard::DiskBudget);
         }
-        self.overshoot += more.min((self.bytes + more).saturating_sub(self.max));
+        self.borrowed += more.min((self.bytes + more).saturating_sub(self.max));
         Ok(())
     }
 
-    /// Whether messages must be evicted for those of smaller tenants.
-    pub(crate) const fn has_overshoot(&self) -> bool {
-        self.overshoot > 0 && self.bytes > self.max
+    /// Whether the longest queues must give up messages.
+    pub(crate) const fn has_debt(&self) -> bool {
+        self.borrowed > 0 && self.bytes > self.max
     }
 
-    /// Whether this tenant's messages must be evicted.
-    pub(crate) fn must_evict(&self, tenant: TenantId) -> bool {
-        self.has_overshoot()
-            && self
-                .shares
-                .as_ref()
-                .is_some_and(|it| it.is_largest(tenant, 0))
+    /// Whether a queue is of a largest tenant with `more` bytes, and not shorter than that tenant's average.
+    pub(crate) fn is_ranked(&self, queue: QueueLength, more: u64) -> bool {
+        let shares = self.shares.as_ref();
+        let (sessions, bytes) =
+            shares.map_or((self.sessions, self.bytes), |it| it.on_shard(queue.tenant));
+        shares.is_none_or(|it| it.is_largest(queue.tenant, more))
+            && queue.bytes >= bytes / sessions.max(1)
     }
 
-    /// Whether a tenant may exceed the shard's limit until the largest one has made room.
-    fn may_borrow(&self, tenant: TenantId, more: u64) -> bool {
-        self.overshoot < OVERSHOOT_BYTES_MAX
-            && self
-                .shares
-                .as_ref()
-                .is_some_and(|it| !it.is_largest(tenant, more))
+    /// Sets the length of the longest queue that can give up messages, or 0. Those within a sixteenth of it count as equally long.
+    pub(crate) const fn set_longest(&mut self, bytes: u64) {
+        self.long_bytes = Some(bytes - bytes / 16);
+    }
+
+    /// Whether a queue is among the longest of a largest tenant with `more` bytes.
+    pub(crate) fn is_longest(&self, queue: QueueLength, more: u64) -> bool {
+        self.long_bytes.is_some_and(|it| queue.bytes >= it) && self.is_ranked(queue, more)
+    }
+
+    /// Whether a queue may exceed the shard's limit until the longest ones have made room.
+    fn may_borrow(&self, queue: QueueLength, more: u64) -> bool {
+        let has_credit = if self.long_bytes == Some(0) {
+            // No queue can repay it, so the other half stays for those that refuse publishers.
+            self.above() < OVERSHOOT_BYTES_MAX / 2
+        } else {
+            self.borrowed < OVERSHOOT_BYTES_MAX.max(self.max / BORROWED_FRACTION_MAX)
+        };
+        has_credit && !self.is_longest(queue, more)
     }
 
     /// Whether the limit was reached, and usage has not yet fallen by a sixteenth of it.
@@ -143,9 +179,14 @@ impl Quota {
         self.is_full && self.bytes > self.max - self.max / 16
     }
 
-    /// Whether `more` bytes fit.
+    /// Whether `more` bytes fit without borrowing.
+    pub(crate) const fn has_room(&self, more: u64) -> bool {
+        !self.is_full() && self.bytes.saturating_add(more) <= self.max
+    }
+
+    /// The same, which also records when the quota is full.
     const fn admits(&mut self, more: u64) -> bool {
-        self.is_full = self.is_full() || self.bytes.saturating_add(more) > self.max;
+        self.is_full = !self.has_room(more);
         !self.is_full
     }
 
@@ -162,10 +203,10 @@ impl Account<'_> {
         quota.change(before, after);
         if let Some(shares) = &mut quota.shares {
             shares.add(tenant, 0, after.cast_signed() - before.cast_signed());
-            if after < before {
-                let excess = quota.bytes.saturating_sub(quota.max);
-                quota.overshoot = quota.overshoot.saturating_sub(before - after).min(excess);
-            }
+        }
+        if quota.borrowed > 0 && after < before {
+            let above = quota.above();
+            quota.borrowed = quota.borrowed.saturating_sub(before - after).min(above);
         }
     }
 }

@@ -191,6 +191,28 @@ impl StoredState {
         }
     }
 
+    /// Whether it has entries that can be evicted.
+    pub(crate) fn can_evict(&self) -> bool {
+        self.entries > 0
+            && self
+                .reading
+                .as_ref()
+                .is_none_or(|it| !it.trimming.is_exhausted)
+    }
+
+    /// Records that the store cannot read the oldest entries. That is tried again when the queue has grown.
+    pub(crate) fn fail_oldest_read(&mut self) {
+        self.is_reading_oldest = false;
+        self.trimming_mut().is_exhausted = true;
+    }
+
+    /// Frees the eviction candidates that were read ahead. The cursor stays.
+    pub(crate) fn forget_candidates(&mut self) {
+        if let Some(reading) = self.reading.as_mut() {
+            reading.trimming.victims = VecDeque::new();
+        }
+    }
+
     /// Makes an in-memory queue continue on disk from `entry`. It must have the lowest priority, so
     /// that all others sort before it.
     pub(crate) fn spill(&mut self, entry: EntryKey) {
@@ -242,11 +264,14 @@ pub(crate) struct Trimming {
     /// The last evicted entries of QoS 0 and of higher QoS. The search resumes after them.
     last_qos0: Option<EntryKey>,
     last_other: Option<EntryKey>,
+    /// Whether the last read has found nothing to evict, although the queue's count says otherwise.
+    is_exhausted: bool,
 }
 
 impl Trimming {
     /// An entry was written.
     pub(crate) fn added(&mut self, entry: EntryKey, qos: Qos) {
+        self.is_exhausted = false;
         let is_first_qos0 = qos == Qos::AtMostOnce && self.qos0 == Qos0::Absent;
         let first = self.victims.front();
         if is_first_qos0 || first.is_some_and(|(first, _)| first.priority > entry.priority) {
@@ -287,7 +312,8 @@ impl Trimming {
             self.qos0 = Qos0::Absent;
         } else if only_qos0 || self.qos0 == Qos0::Absent {
             self.victims = victims.into();
-            return only_qos0 || !self.victims.is_empty();
+            self.is_exhausted = !only_qos0 && self.victims.is_empty();
+            return !self.is_exhausted;
         }
         true
     }

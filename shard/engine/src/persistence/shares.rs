@@ -105,6 +105,12 @@ impl Shares {
         own + more >= largest - largest / 16
     }
 
+    /// A tenant's sessions and bytes on this shard.
+    pub(super) fn on_shard(&self, tenant: TenantId) -> (u64, u64) {
+        let share = self.tenants.get(&tenant);
+        share.map_or((0, 0), |it| (it.sessions, it.bytes))
+    }
+
     /// A tenant's quota, if it has one, and its usage on all shards.
     fn on_node(&self, tenant: TenantId) -> Option<(&TenantQuota, Share)> {
         let quota = tenant.0.and(self.quota.as_deref())?;

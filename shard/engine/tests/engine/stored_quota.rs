@@ -1,15 +1,18 @@
 //! The disk quota for the queues of all offline sessions.
 
 use core::num::NonZeroU16;
+use core::time::Duration;
 
-use shard_engine::{Settings, Zone};
+use shard_engine::limits::EVICTION_STEPS_MAX;
+use shard_engine::{Discard, Settings, Zone};
+use shard_session::Overflow;
 use store_memory::{Disk, FaultPlan};
 use store_model::{Answer, Event};
 use wire_message::{Qos, ShardId};
 use wire_mqtt::{Connect, Version};
 
 use super::clients::persistent;
-use super::harness::Broker;
+use super::harness::{Broker, Client};
 use super::stored::resume;
 use super::stored_queue::{drain, numbers};
 
@@ -233,4 +236,117 @@ fn eviction_keeps_the_messages_of_other_sessions_despite_read_faults() {
             "{pattern}: {left:?}"
         );
     }
+}
+
+/// Publishes messages of 1,000 bytes, and lets the eviction catch up after each.
+fn send_large(broker: &mut Broker, publisher: Client, to: &str, count: usize) {
+    for _ in 0..count {
+        broker.publish(publisher, to, &"x".repeat(1_000), Qos::AtLeastOnce);
+        broker.advance(Duration::from_millis(200));
+    }
+}
+
+fn received(broker: &mut Broker, id: &str) -> usize {
+    let (client, _) = resume(broker, id);
+    drain(broker, client).len()
+}
+
+#[test]
+fn a_hundred_forgotten_sessions_cost_a_device_nothing() {
+    let policies = [Overflow::Backpressure, Overflow::DropOldest];
+    for (restarts, overflow) in [false, true].into_iter().zip(policies) {
+        let mut settings = bounded(400_000);
+        settings.mqtt.queue.overflow = overflow;
+        let mut broker = Broker::stored(settings.clone(), 1, Disk::new());
+        for name in names(100) {
+            broker.offline_subscriber(&name, "#", Qos::AtLeastOnce);
+        }
+        broker.offline_subscriber("valve", "valve", Qos::AtLeastOnce);
+        let mut publisher = broker.client(Version::V5, "p");
+        send_large(&mut broker, publisher, "readings", 70);
+        assert!(broker.quota_drops() > 0, "the quota is full");
+        if restarts {
+            broker = Broker::stored(settings, 1, broker.crash());
+            publisher = broker.client(Version::V5, "p");
+        }
+        // Their share of a shared message is a hundredth, so the valve soon uses more of the disk than any of them.
+        for _ in 0..30 {
+            send_large(&mut broker, publisher, "valve", 1);
+            send_large(&mut broker, publisher, "readings", 1);
+        }
+        assert!(broker.waiting_bytes() <= 400_000);
+        assert_eq!(received(&mut broker, "valve"), 30);
+    }
+}
+
+#[test]
+fn the_longest_queue_is_found_among_many_sessions_and_loses_its_oldest_messages() {
+    let mut broker = Broker::stored(bounded(50_000), 1, Disk::new());
+    for name in names(2 * EVICTION_STEPS_MAX) {
+        broker.connect(&persistent(Version::V5, &name));
+    }
+    for name in ["long", "short"] {
+        broker.offline_subscriber(name, name, Qos::AtLeastOnce);
+    }
+    let publisher = broker.client(Version::V5, "p");
+    broker.publish(publisher, "long", "oldest", Qos::AtLeastOnce);
+    send_large(&mut broker, publisher, "long", 60);
+    send_large(&mut broker, publisher, "short", 15);
+    assert!(broker.waiting_bytes() <= 50_000);
+    assert_eq!(received(&mut broker, "short"), 15);
+    let (long, _) = resume(&mut broker, "long");
+    let left = drain(&mut broker, long);
+    assert!(left.len() > 20 && !left.contains(&"oldest".to_owned()));
+    let lost = broker.count(|it| it.discards.count(Discard::DiskBudget));
+    assert_eq!(left.len() as u64 + lost, 61);
+}
+
+#[test]
+fn a_queue_that_drops_the_newest_keeps_what_it_has() {
+    let mut settings = bounded(50_000);
+    settings.mqtt.queue.overflow = Overflow::DropNewest;
+    let mut broker = Broker::stored(settings, 1, Disk::new());
+    for name in ["long", "short"] {
+        broker.offline_subscriber(name, name, Qos::AtLeastOnce);
+    }
+    let publisher = broker.client(Version::V5, "p");
+    send_large(&mut broker, publisher, "long", 60);
+    let queued = broker.queued();
+    send_large(&mut broker, publisher, "short", 15);
+    assert_eq!(received(&mut broker, "short"), 15);
+    assert_eq!(received(&mut broker, "long") as u64, queued);
+}
+
+#[test]
+fn a_queue_that_refuses_publishers_gives_up_nothing() {
+    let mut settings = bounded(50_000);
+    settings.mqtt.queue.overflow = Overflow::RefusePublisher;
+    let mut broker = Broker::stored(settings, 1, Disk::new());
+    for name in ["long", "short"] {
+        broker.offline_subscriber(name, name, Qos::AtLeastOnce);
+    }
+    let publisher = broker.client(Version::V5, "p");
+    send_large(&mut broker, publisher, "long", 60);
+    send_large(&mut broker, publisher, "short", 15);
+    let answers = broker.take(publisher);
+    let refused = answers.iter().filter(|it| it.contains("QuotaExceeded"));
+    let refused = refused.count();
+    assert!(refused > 0 && broker.quota_drops() == 0);
+    assert_eq!(received(&mut broker, "short"), 15);
+    assert_eq!(received(&mut broker, "long"), 60 - refused);
+}
+
+#[test]
+fn a_lower_limit_evicts_only_what_shorter_queues_need() {
+    let mut broker = Broker::stored(bounded(u64::MAX), 1, Disk::new());
+    for name in ["long", "short"] {
+        broker.offline_subscriber(name, name, Qos::AtLeastOnce);
+    }
+    let publisher = broker.client(Version::V5, "p");
+    send_large(&mut broker, publisher, "long", 60);
+    let mut broker = Broker::stored(bounded(10_000), 1, broker.crash());
+    let publisher = broker.client(Version::V5, "p");
+    send_large(&mut broker, publisher, "short", 2);
+    assert_eq!(received(&mut broker, "short"), 2);
+    assert!((56..=58).contains(&received(&mut broker, "long")));
 }

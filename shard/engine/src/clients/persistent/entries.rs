@@ -80,8 +80,8 @@ impl Clients {
                 disk.set_waiting(disk.waiting_bytes() + part, self.store.account(tenant));
             }
         }
-        if !waiting.is_empty() && self.store.quota().has_overshoot() {
-            self.evict_from_largest_tenant();
+        if !waiting.is_empty() && self.store.quota().has_debt() {
+            self.pay_debt();
         }
     }
 

@@ -12,9 +12,8 @@ use crate::clients::Clients;
 use crate::clients::session::Session;
 use crate::interface::{Cause, SampledDrop};
 use crate::key::SessionKey;
-use crate::limits::EVICTION_STEPS_MAX;
 use crate::metrics::Discard;
-use crate::persistence::{Qos0, Quota, ReadKind};
+use crate::persistence::{Qos0, ReadKind};
 
 /// Whether a queue takes a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,15 +56,9 @@ impl Session {
     }
 
     /// Whether the front of the queue is in memory, or on its way there.
-    fn is_front_loaded(&self) -> bool {
+    pub(super) fn is_front_loaded(&self) -> bool {
         let disk = self.disk.as_ref();
         self.connection.is_some() || disk.is_some_and(|disk| disk.is_loaded || disk.is_reading_page)
-    }
-
-    /// Whether it has entries on disk, and its tenant must make room for smaller ones.
-    fn must_yield(&self, quota: &Quota) -> bool {
-        self.disk.as_ref().is_some_and(|disk| disk.entries() > 0)
-            && quota.must_evict(quota.tenant_of(&self.client))
     }
 
     /// Whether the shard's disk quota applies. A connected client is exempt up to its in-memory queue limit.
@@ -84,6 +77,9 @@ impl Clients {
         message: &Message,
         (qos, waiting_bytes): (Qos, u64),
     ) -> Room {
+        if self.store.quota().needs_ranking(waiting_bytes) {
+            self.rank_queues();
+        }
         let Some(session) = self.sessions.get_mut(key) else {
             return Room::Dropped;
         };
@@ -99,17 +95,24 @@ impl Clients {
         }
         let overflow = limits.overflow;
         let overshoots = is_acknowledged && overflow == Overflow::RefusePublisher;
-        let tenant = self.store.quota().tenant_of(&session.client);
+        let cost = message.cost_bytes() as u64;
+        let mut queue = session.queue_length(self.store.quota());
+        queue.bytes += cost;
         // QoS 0 publishers are never parked for the store, so drop instead.
         let refusal = if !is_acknowledged && self.store.journal().holds_publishers() {
             Some(Discard::DiskBudget)
         } else if session.is_subject_to_quota(limits) {
-            self.store.quota_mut().admit(tenant, waiting_bytes).err()
+            self.store.quota_mut().admit(queue, waiting_bytes).err()
         } else {
             None
         };
+        // Such a session refuses publishers only once its queue has grown.
+        let is_kept = || {
+            self.store.quota().excess(queue.tenant) < OVERSHOOT_BYTES_MAX
+                || !self.backpressure.is_blocking(key)
+        };
         if let Some(reason) = refusal
-            && !(overshoots && self.store.quota().excess(tenant) < OVERSHOOT_BYTES_MAX)
+            && !(overshoots && is_kept())
         {
             self.counters.delivery_dropped += 1;
             self.counters.delivery_dropped_waiting_full += 1;
@@ -117,9 +120,9 @@ impl Clients {
                 .discard(reason, is_acknowledged.into(), session.client.as_str());
             self.note(key, Cause::WaitingFull, Some(message.topic().as_str()));
             self.raise_delivery_dropped(key, &message.as_ref(), DropReason::Full);
+            self.refresh_ranking();
             return Room::Dropped;
         }
-        let cost = message.cost_bytes() as u64;
         let fits = session.fits((1, cost), limits) || session.fits_with_window(cost, limits);
         let excess = (session.queued().1 + cost).saturating_sub(limits.bytes_max);
         let evicts = overflow.evicts() && cost <= limits.bytes_max && limits.messages_max > 0;
@@ -181,34 +184,17 @@ impl Clients {
         is_accepted
     }
 
-    /// Looks for an offline queue of the largest tenant, and trims it.
-    #[cold]
-    pub(super) fn evict_from_largest_tenant(&mut self) {
-        for _ in 0..EVICTION_STEPS_MAX {
-            let quota = self.store.quota_mut();
-            let next = self.sessions.key_from(quota.eviction_cursor);
-            if let Some(key) = next
-                && let Some(session) = self.sessions.get(key)
-                && session.must_yield(quota)
-                && !session.is_front_loaded()
-                && self.settings.zone(session.zone).queue.overflow.evicts()
-            {
-                return self.trim(key);
-            }
-            quota.eviction_cursor = next.map_or(0, |key| key.index() + 1);
-        }
-    }
-
-    /// Evicts an offline session's oldest entries until its queue fits and its tenant has made room for
-    /// smaller ones. Reads more candidates as needed.
+    /// Evicts an offline session's oldest entries until its queue fits its own limits, and has made room for
+    /// shorter ones. Reads more candidates as needed.
     pub(super) fn trim(&mut self, key: SessionKey) {
-        while let Some(session) = self.sessions.get_mut(key) {
+        loop {
+            let must_yield = self.must_yield(key);
+            let Some(session) = self.sessions.get_mut(key) else {
+                return;
+            };
             let limits = &self.settings.zone(session.zone).queue;
-            let fits = session.fits((0, 0), limits);
-            if !limits.overflow.evicts()
-                || session.is_front_loaded()
-                || fits && !session.must_yield(self.store.quota())
-            {
+            let fits = !limits.overflow.evicts() || session.fits((0, 0), limits);
+            if session.is_front_loaded() || fits && !must_yield {
                 return;
             }
             let tenant = self.store.quota().tenant_of(&session.client);
@@ -270,6 +256,9 @@ impl Clients {
         // If they are in memory by now, they are dropped there.
         if !is_front_loaded && disk.trimming_mut().answered(only_qos0, oldest) {
             self.trim(key);
+        }
+        if self.store.quota().has_debt() {
+            self.pay_debt();
         }
     }
 }

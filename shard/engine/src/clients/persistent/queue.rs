@@ -147,8 +147,8 @@ impl Clients {
         if !fits {
             self.trim(key);
         }
-        if self.store.quota().has_overshoot() && !record.is_shared {
-            self.evict_from_largest_tenant();
+        if self.store.quota().has_debt() && !record.is_shared {
+            self.pay_debt();
         }
         self.note_growth(key);
         Delivered::Done

@@ -14,6 +14,7 @@ use crate::interface::{
     PublishRequest, RetainedCopy, Retaining, SessionCopy,
 };
 use crate::key::SessionKey;
+use crate::persistence::ENTRY_BYTES;
 use crate::routing::{DeliveryOptions, Envelope};
 
 impl Engine {
@@ -212,6 +213,9 @@ impl Clients {
                 group: None,
                 group_hash: 0,
             };
+            if !self.store.quota().has_room(ENTRY_BYTES + added.1) {
+                return options.qos != Qos::AtMostOnce;
+            }
             let before = self.counters.delivery_dropped_waiting_full;
             self.deliver(
                 key,

@@ -48,7 +48,7 @@ impl Clients {
                 let ((length, bytes), quota) = (session.queued(), self.store.quota());
                 let is_full = reaches(length, limits.messages_max.into())
                     || reaches(bytes, limits.bytes_max_of(session.is_stored()))
-                    || quota.is_full_for(quota.tenant_of(&session.client))
+                    || quota.is_full_for(session.queue_length(quota))
                         && session.is_subject_to_quota(limits);
                 is_full.then_some(Block::Refuse)
             }

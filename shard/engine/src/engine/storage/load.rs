@@ -58,10 +58,7 @@ impl Engine {
                 disk.is_measuring = false;
                 return;
             }
-            ReadKind::Oldest { .. } => {
-                disk.is_reading_oldest = false;
-                return;
-            }
+            ReadKind::Oldest { .. } => return disk.fail_oldest_read(),
         };
         if generation != disk.generation {
             return;

@@ -11,6 +11,9 @@ const MASS_REVOCATION: u64 = 100;
 /// The threshold that applies if at least half of all subscriptions are revoked.
 const MAJORITY_REVOCATION: u64 = 10;
 
+/// The queues that the alarm names, one for each shard. More: left out.
+const NAMED_QUEUES_MAX: usize = 3;
+
 pub(super) fn conditions(observation: &Observation<'_>) -> [Condition; 3] {
     let (before, now) = (
         observation.before.map(Snapshot::counters),
@@ -52,7 +55,7 @@ fn messages_dropped(observation: &Observation<'_>, state: impl Fn(bool) -> State
     let reasons: Vec<_> = losses()
         .map(|(reason, count, _)| format!("{}: {count}", reason.name()))
         .collect();
-    let advice: String = losses().filter_map(advice).collect();
+    let advice: String = losses().filter_map(|(reason, ..)| advice(reason, observation)).collect();
     let message = format!(
         "{total} acknowledged messages were dropped ({}); the log and `/api/v5/drops` name what held them{advice}",
         reasons.join(", ")
@@ -65,8 +68,20 @@ fn messages_dropped(observation: &Observation<'_>, state: impl Fn(bool) -> State
 }
 
 /// What the alarm adds about a reason whose remedy is not obvious.
-fn advice((reason, _, _): (Discard, u64, &str)) -> Option<String> {
-    (reason == Discard::SessionTimeout).then(|| {
-        "; to keep offline sessions longer, raise `mqtt.session_expiry_interval`, or that of the MQTT-SN gateway".to_owned()
+fn advice(reason: Discard, observation: &Observation<'_>) -> Option<String> {
+    if reason == Discard::SessionTimeout {
+        let advice = "; to keep offline sessions longer, raise `mqtt.session_expiry_interval`, or that of the MQTT-SN gateway";
+        return Some(advice.to_owned());
+    }
+    (reason == Discard::DiskBudget).then(|| {
+        let shards = observation.now.shard_discards_since(observation.before);
+        let holders = shards.filter_map(|discards| {
+            let (.., holder) = discards.iter().find(|it| it.0 == reason)?;
+            Some(format!("`{}`", holder.escape_debug()))
+        });
+        format!(
+            "; the longest queues lose first, such as {}: `skein clients list --longest` shows them",
+            holders.take(NAMED_QUEUES_MAX).collect::<Vec<_>>().join(", ")
+        )
     })
 }
