@@ -24,6 +24,9 @@ pub(crate) const WALL_CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Offsets up to this are ignored, because the two clocks are not read at the same instant.
 const TOLERANCE_MS: i64 = 1_000;
 
+/// The longest time in which both clocks must be read for a precise comparison.
+const READING_MAX: Duration = Duration::from_millis(1);
+
 impl Clock {
     /// A clock that starts now.
     pub(crate) fn new() -> Self {
@@ -48,6 +51,15 @@ impl Clock {
         };
         let has_jumped = known.ahead_ms().abs_diff(wall.ahead_ms()) > TOLERANCE_MS.unsigned_abs();
         has_jumped.then(|| known.set_to(wall, self.initial, self.now()))
+    }
+
+    /// How far the system clock is ahead of `known`, in milliseconds: the steps that are too small for [`Self::wall_update`].
+    /// `None` if the thread was interrupted between the two clocks.
+    pub(crate) fn wall_error_ms(self, known: WallClock) -> Option<i64> {
+        let (before, unix, after) = (self.now(), SystemTime::now(), self.now());
+        let unix = Instant::ZERO + unix.duration_since(UNIX_EPOCH).ok()?;
+        let error_ms = unix.as_millis().cast_signed() - known.at(before).0.cast_signed();
+        (after.since(before) <= READING_MAX).then_some(error_ms)
     }
 
     /// The system instant that corresponds to [`Instant::ZERO`]. If that is not representable, returns the start time,
@@ -120,6 +132,16 @@ mod tests {
             .wall_update(Some(before))
             .expect("90 s exceed the tolerance");
         assert_eq!(after.ahead_ms(), wall.ahead_ms());
+    }
+
+    #[test]
+    fn a_step_below_the_tolerance_is_measured() {
+        let clock = Clock::new();
+        let error_ms = |ahead_ms| {
+            let mut readings = (0..1_000).map(|_| clock.wall_error_ms(WallClock::ahead_by(ahead_ms)));
+            readings.find_map(|it| it).expect("one reading is uninterrupted")
+        };
+        assert!((error_ms(-400) - error_ms(0)).abs_diff(400) <= 3);
     }
 
     #[test]

@@ -291,6 +291,13 @@ impl Engine {
         }
     }
 
+    /// Sets how far the system clock is ahead of the one from [`Self::set_clock`], for the timestamps of retained messages.
+    pub fn set_clock_error(&mut self, error_ms: i64) {
+        if let Some(replicas) = &mut self.cluster.replicas {
+            replicas.set_clock_error(error_ms);
+        }
+    }
+
     /// Runs one step of retained message replication. Without a cluster it returns the default.
     pub(crate) fn replicate<T: Default>(
         &mut self,

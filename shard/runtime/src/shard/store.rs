@@ -26,6 +26,9 @@ impl Shard {
                 port.set_clock(clock);
             }
         }
+        if let Some(error_ms) = update.or(known).and_then(|it| self.clock.wall_error_ms(it)) {
+            self.engine.set_clock_error(error_ms);
+        }
     }
 
     /// Passes the store's events to the engine.

@@ -68,6 +68,8 @@ pub(super) struct Replicas {
     digests: Vec<u64>,
     /// The highest timestamp seen.
     latest: u64,
+    /// How far the system clock is ahead of the shard's, which follows only steps of a second or more.
+    clock_error_ms: i64,
     /// The receive time of the newest message recovered at startup.
     restored_until: Instant,
     /// Positions that are still to be pushed.
@@ -167,6 +169,7 @@ impl Replicas {
                 tombstones: BTreeSet::new(),
                 digests: Vec::new(),
                 latest: 0,
+                clock_error_ms: 0,
                 restored_until: Instant::ZERO,
                 unpushed: BTreeSet::new(),
                 anti_entropy: AntiEntropy::default(),
@@ -187,6 +190,10 @@ impl Replicas {
         self.entries.contains_key(&self.position_of(topic))
     }
 
+    pub(super) const fn set_clock_error(&mut self, error_ms: i64) {
+        self.clock_error_ms = error_ms;
+    }
+
     pub(super) const fn restored_until(&self) -> Instant {
         self.restored_until
     }
@@ -197,6 +204,7 @@ impl Replicas {
 
     /// A timestamp for a local write, greater than any that this shard has seen.
     fn next_stamp(&mut self, wall: UnixMillis, message: &Message) -> LwwTimestamp {
+        let wall = UnixMillis(wall.0.saturating_add_signed(self.clock_error_ms));
         let time = LwwTimestamp::at(wall)
             .time
             .max(self.latest.saturating_add(1));

@@ -89,6 +89,23 @@ fn the_last_writer_wins_on_all_nodes() {
 }
 
 #[test]
+fn timestamps_follow_a_correction_of_the_clock_below_a_second() {
+    for (error_ms, winner) in [(0, "old"), (400, "new")] {
+        let mut nodes = Nodes::new(&[1, 1, 1]);
+        let (first, second) = (nodes.publisher(0), nodes.publisher(2));
+        // The other clock is ahead by what the correction adds to this one.
+        nodes.brokers[0].engines[0].set_clock_error(400);
+        nodes.brokers[2].engines[0].set_clock_error(error_ms);
+        nodes.isolate(2, true);
+        nodes.retain(0, first, "t", "old");
+        nodes.retain(2, second, "t", "new");
+        nodes.isolate(2, false);
+        nodes.advance(Duration::from_secs(1));
+        nodes.assert_all_retain(&[("t", winner)]);
+    }
+}
+
+#[test]
 fn concurrent_writes_converge() {
     let mut nodes = Nodes::new(&[1, 2, 1]);
     let clients: Vec<Client> = (0..3).map(|node| nodes.publisher(node)).collect();
