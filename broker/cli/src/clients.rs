@@ -64,7 +64,11 @@ fn list(
     query.add("listener", listener.as_deref());
     query.add("conn_state", state.map(ClientState::name));
     query.add("sort", longest.then_some("mqueue_len"));
-    let limit = if *longest && *limit == usize::MAX { LONGEST_ROWS } else { *limit };
+    let limit = if *longest && *limit == usize::MAX {
+        LONGEST_ROWS
+    } else {
+        *limit
+    };
     let json = broker.json;
     let broker = Broker::of(broker, environment)?;
     let mut line = |cells: [&str; 6]| {

@@ -67,13 +67,25 @@ fn warn_not_kept(reason: &str) {
 fn add_former_defaults(loaded: &Loaded, changes: &mut Changes) {
     // In a cluster they are this node's until `share` has made them the cluster's.
     let is_standalone = loaded.config.cluster.key_file.is_empty();
-    let scope = if is_standalone { STANDALONE } else { Scope::Inherited };
+    let scope = if is_standalone {
+        STANDALONE
+    } else {
+        Scope::Inherited
+    };
     for (key, value) in FORMER_DEFAULTS {
         let mut values = loaded.values.iter();
         if values.any(|it| it.path == key && it.origin == Origin::Default) {
             let (value, by) = (value.to_owned(), UPGRADE_AUTHOR.to_owned());
             let at = format!("{:.0}", Timestamp::now());
-            changes.set(key.to_owned(), Change { value, by, at, scope });
+            changes.set(
+                key.to_owned(),
+                Change {
+                    value,
+                    by,
+                    at,
+                    scope,
+                },
+            );
         }
     }
 }

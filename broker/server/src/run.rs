@@ -37,7 +37,8 @@ use crate::shards_settings::{memory_budget, shards_settings};
 use crate::signals::Signals;
 use crate::transports::transports;
 use crate::{
-    access, cluster, cores, data_dir, environment, former_defaults, logging, service, startup_log, telemetry,
+    access, cluster, cores, data_dir, environment, former_defaults, logging, service, startup_log,
+    telemetry,
 };
 
 /// Runs until a signal ends the broker.

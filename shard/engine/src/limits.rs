@@ -136,8 +136,8 @@ pub const LOOKED_UP_MAX: usize = 1 << 16;
 /// a returning node may resurrect its message.
 pub const REMOVALS_MAX: usize = 1 << 18;
 
-/// Live-delivered topics that a retained replay tracks in a cluster. Full: an older message from
-/// another node's disk may follow the newer one.
+/// Live-delivered topics that a retained replay tracks. Full: the replay may repeat a message, or in a cluster send an
+/// older one from another node's disk.
 pub const SUPERSEDED_MAX: usize = 4096;
 
 /// ACL decisions cached per shard. Full: those not recently used are evicted.

@@ -41,6 +41,7 @@ mod publishing;
 mod rates;
 mod real_clients;
 mod resume_acl;
+mod retained_replay;
 mod rule_chains;
 mod rules;
 mod sessions;

@@ -138,8 +138,11 @@ mod tests {
     fn a_step_below_the_tolerance_is_measured() {
         let clock = Clock::new();
         let error_ms = |ahead_ms| {
-            let mut readings = (0..1_000).map(|_| clock.wall_error_ms(WallClock::ahead_by(ahead_ms)));
-            readings.find_map(|it| it).expect("one reading is uninterrupted")
+            let mut readings =
+                (0..1_000).map(|_| clock.wall_error_ms(WallClock::ahead_by(ahead_ms)));
+            readings
+                .find_map(|it| it)
+                .expect("one reading is uninterrupted")
         };
         assert!((error_ms(-400) - error_ms(0)).abs_diff(400) <= 3);
     }

@@ -81,7 +81,9 @@ pub use record::{
     Body, Entry, Flight, FlightStage, Receipt, RecordError, Refcount, Session, Subscription,
     Ticket, Will,
 };
-pub use session_kind::{ClientSession, ExpirySource, LegacyOwnership, SessionKind, StreamDeclaration};
+pub use session_kind::{
+    ClientSession, ExpirySource, LegacyOwnership, SessionKind, StreamDeclaration,
+};
 pub use snapshot::{OpenSnapshots, SnapshotChunk};
 pub use source::{Source, Visit, prefix_end};
 pub use spelling::canonical_filter;

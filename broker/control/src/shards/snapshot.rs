@@ -172,7 +172,10 @@ impl Snapshot {
     }
 
     /// The discards of each shard since an earlier snapshot.
-    pub(crate) fn shard_discards_since(&self, before: Option<&Self>) -> impl Iterator<Item = Discards> {
+    pub(crate) fn shard_discards_since(
+        &self,
+        before: Option<&Self>,
+    ) -> impl Iterator<Item = Discards> {
         self.latest_reports().map(move |(number, shard)| {
             let (none, mut new) = (Discards::default(), Discards::default());
             let earlier = before.and_then(|it| it.latest_reports().find(|it| it.0 == number));

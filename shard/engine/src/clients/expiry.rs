@@ -43,7 +43,10 @@ impl Clients {
     /// When an offline session ends, and when its will is due.
     pub(crate) fn deadlines_of(&self, session: &Session) -> (Option<Instant>, Option<Instant>) {
         let end = self.expiry_of(session).ends_at(session.detached_at);
-        (end, session.will().map(|it| it.due(session.detached_at, end)))
+        (
+            end,
+            session.will().map(|it| it.due(session.detached_at, end)),
+        )
     }
 }
 

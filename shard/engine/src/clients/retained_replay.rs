@@ -48,7 +48,7 @@ impl RetainedReplays {
                 continue;
             }
             replay.chunk.retain(|message| message.topic() != topic);
-            if replay.is_fetching || replay.is_ahead && replay.superseded.len() < SUPERSEDED_MAX {
+            if replay.is_fetching || replay.superseded.len() < SUPERSEDED_MAX {
                 replay.superseded.insert(topic.to_owned());
             }
         }
@@ -93,12 +93,11 @@ pub(crate) struct RetainedReplay {
     pub(crate) cursor: Option<RetainedCursor>,
     pub(crate) chunk: VecDeque<Arc<Message>>,
     pub(crate) is_fetching: bool,
-    /// The retry time and current backoff, if the owner was not ready.
+    /// The retry time and current backoff, if the owner was not ready, or a live message is awaited.
     pub(crate) backoff: Option<(Instant, Duration)>,
-    /// Topics delivered live while a chunk was pending that may hold older values.
+    /// The topics that have been delivered live since the replay began.
     pub(crate) superseded: BTreeSet<TopicName>,
-    /// Whether live delivery can precede the owner's update, as for messages from other nodes.
-    pub(crate) is_ahead: bool,
+    pub(crate) started_at: Instant,
     /// Whether the stored subscription marks the replay as unfinished.
     pub(crate) is_marked_pending: bool,
 }
@@ -107,11 +106,24 @@ impl RetainedReplay {
     pub(crate) fn is_finished(&self) -> bool {
         self.chunk.is_empty() && self.owners.is_empty() && !self.is_fetching
     }
+
+    /// Until when the chunk waits, if one of its messages has been published since the replay began. That is stored before it
+    /// is routed, so its live copy is about to replace it.
+    pub(crate) fn awaits_live_copy(&self, now: Instant) -> Option<Instant> {
+        let times = self.chunk.iter().map(|it| it.received_at());
+        let latest = times
+            .filter(|at| self.started_at < *at && *at <= now)
+            .max()?;
+        Some(latest + LIVE_COPY_WAIT).filter(|_| self.superseded.len() < SUPERSEDED_MAX)
+    }
 }
 
 /// The initial and maximum backoff for an owner that is not ready.
 pub(crate) const BACKOFF_MIN: Duration = Duration::from_millis(4);
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_millis(256);
+
+/// How long after its arrival a retained message can be expected live. If it does not come, the replay sends it.
+const LIVE_COPY_WAIT: Duration = Duration::from_millis(100);
 
 /// The number of replays up to which a linear search is used.
 const UNINDEXED_MAX: usize = 16;

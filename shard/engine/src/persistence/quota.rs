@@ -110,7 +110,10 @@ impl Quota {
     /// Whether a limit stops a queue's messages.
     pub(crate) fn is_full_for(&self, queue: QueueLength) -> bool {
         self.is_full() && !self.may_borrow(queue, 0)
-            || self.shares.as_ref().is_some_and(|it| it.is_full(queue.tenant))
+            || self
+                .shares
+                .as_ref()
+                .is_some_and(|it| it.is_full(queue.tenant))
     }
 
     /// Whether [`Self::admit`] needs [`Self::set_longest`] to decide about `more` bytes.

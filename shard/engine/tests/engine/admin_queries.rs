@@ -172,7 +172,10 @@ fn a_client_view_reflects_the_session() {
     assert_eq!(connection.peer.to_string(), "127.0.0.1:4000");
     assert_eq!(view.username.as_deref(), Some("alice"));
     assert_eq!((view.subscriptions, view.inflight, view.queued), (1, 1, 0));
-    assert_eq!((view.expiry_s, view.is_stored), (14 * 86_400, super::STORED));
+    assert_eq!(
+        (view.expiry_s, view.is_stored),
+        (14 * 86_400, super::STORED)
+    );
     let since = connection.since;
     broker.advance(Duration::from_secs(5));
     broker.drop_connection(client);

@@ -82,7 +82,10 @@ fn only_acknowledged_messages_of_mqtt_3_sessions_count_as_lost() {
         broker.advance(Duration::from_secs(110));
         let counters = broker.engines[0].counters();
         let losses = counters.discards.iter().filter(|it| it.0.is_loss());
-        assert_eq!(losses.collect::<Vec<_>>(), [(Discard::SessionTimeout, 2, "v3")]);
+        assert_eq!(
+            losses.collect::<Vec<_>>(),
+            [(Discard::SessionTimeout, 2, "v3")]
+        );
         let mut metrics = counters.iter();
         let all = metrics.find(|it| it.0 == "messages.discarded.session_expired");
         assert_eq!(all.map(|it| it.2), Some(6));

@@ -55,7 +55,8 @@ impl Clients {
     /// Whether they must be evicted now.
     pub(super) fn must_yield(&self, key: SessionKey) -> bool {
         let quota = self.store.quota();
-        let is_longest = |it| self.can_yield(it) && quota.is_longest(Session::queue_length(it, quota), 0);
+        let is_longest =
+            |it| self.can_yield(it) && quota.is_longest(Session::queue_length(it, quota), 0);
         quota.has_debt() && self.sessions.get(key).is_some_and(is_longest)
     }
 
@@ -80,7 +81,9 @@ impl Clients {
                 return self.end_search();
             };
             let (session, quota) = (self.sessions.get(key), self.store.quota());
-            let queue = session.filter(|it| self.can_yield(it)).map(|it| it.queue_length(quota));
+            let queue = session
+                .filter(|it| self.can_yield(it))
+                .map(|it| it.queue_length(quota));
             if let Some(queue) = queue.filter(|it| quota.is_ranked(*it, 0)) {
                 let longest = &mut self.eviction.longest;
                 longest.insert((queue.bytes, key.index()), key);

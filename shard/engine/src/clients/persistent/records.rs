@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use store_model::{
-    ClientSession, DelayedKey, Due, Number, Operation, PutSession,
-    PutSubscription, PutWill, SessionKind, Subscription, canonical_filter,
+    ClientSession, DelayedKey, Due, Number, Operation, PutSession, PutSubscription, PutWill,
+    SessionKind, Subscription, canonical_filter,
 };
 use wire_message::{ClientId, Instant, Message, Qos};
 

@@ -157,8 +157,7 @@ impl Engine {
         if let Some(will) = &will_of(stored) {
             self.publish_will_of(Some(session), will, Retaining::RecoveredWill, now);
         }
-        self.backlog_handler()
-            .restore_ended(stored, reason);
+        self.backlog_handler().restore_ended(stored, reason);
     }
 
     /// Restores a subscription, appending the updates for other shards to `others`.

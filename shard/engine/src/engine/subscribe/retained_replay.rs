@@ -15,6 +15,7 @@ use crate::clients::{BACKOFF_MAX, BACKOFF_MIN, Clients, RetainedReplay, is_sessi
 use crate::engine::events::text_as_indexed;
 use crate::interface::{Outputs, RetainedChunk, RetainedQuery, RingMessage};
 use crate::key::SessionKey;
+use crate::limits::SUPERSEDED_MAX;
 use crate::routing::{Request, Rings, Router};
 use crate::settings::ShardInfo;
 
@@ -56,7 +57,6 @@ impl ReplayHandler<'_> {
             return;
         };
         let is_stored = session.is_stored();
-        let is_ahead = self.info.versions.is_in_cluster();
         let replays = session.replays_or_default();
         replays.remove(id);
         replays.push(RetainedReplay {
@@ -69,7 +69,7 @@ impl ReplayHandler<'_> {
             is_fetching: false,
             backoff: None,
             superseded: BTreeSet::new(),
-            is_ahead,
+            started_at: self.clients.now,
             is_marked_pending: is_stored && is_session_state(&subscription),
         });
     }
@@ -162,7 +162,6 @@ impl ReplayHandler<'_> {
             replay.backoff = Some((now + backoff, backoff));
             return;
         };
-        let superseded = core::mem::take(&mut replay.superseded);
         if !replay.owners.contains(from) {
             // The subscription ended while the answer was pending.
             return;
@@ -171,11 +170,13 @@ impl ReplayHandler<'_> {
             replay.owners.remove(from);
         }
         replay.cursor = after;
-        let fresh = |message: &Arc<Message>| !superseded.contains(&message.topic().to_owned());
+        let fresh =
+            |message: &Arc<Message>| !replay.superseded.contains(&message.topic().to_owned());
         replay.chunk.extend(messages.into_iter().filter(fresh));
-        if replay.is_ahead {
-            replay.superseded = superseded;
+        while replay.superseded.len() > SUPERSEDED_MAX {
+            replay.superseded.pop_last();
         }
+        replay.backoff = replay.awaits_live_copy(now).map(|it| (it, BACKOFF_MIN));
     }
 
     /// Sends one retained message; false if the client takes no more now.

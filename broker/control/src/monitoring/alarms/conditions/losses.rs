@@ -55,7 +55,9 @@ fn messages_dropped(observation: &Observation<'_>, state: impl Fn(bool) -> State
     let reasons: Vec<_> = losses()
         .map(|(reason, count, _)| format!("{}: {count}", reason.name()))
         .collect();
-    let advice: String = losses().filter_map(|(reason, ..)| advice(reason, observation)).collect();
+    let advice: String = losses()
+        .filter_map(|(reason, ..)| advice(reason, observation))
+        .collect();
     let message = format!(
         "{total} acknowledged messages were dropped ({}); the log and `/api/v5/drops` name what held them{advice}",
         reasons.join(", ")

@@ -65,7 +65,8 @@ impl BacklogHandler<'_> {
         let session = self.clients.sessions.get(key)?;
         let disk = session.disk.as_ref();
         // Only the store knows the QoS of the entries, which decides whether a timeout has lost anything.
-        let needs_search = disk.is_some_and(|it| it.needs_search || reason == Discard::SessionTimeout)
+        let needs_search = disk
+            .is_some_and(|it| it.needs_search || reason == Discard::SessionTimeout)
             || session.never_loaded && disk.is_none_or(|it| !it.is_measured);
         let has_begun = session.outbound.deliveries().any(Delivery::is_group_qos2);
         if groups.is_empty() && !needs_search && !has_begun {
@@ -159,7 +160,11 @@ impl BacklogHandler<'_> {
         let (counters, client) = (&mut self.clients.counters, ended.client.as_str());
         counters.delivery_dropped += count;
         counters.delivery_dropped_session_ended += count;
-        let harmless = if ended.reason == Discard::SessionTimeout { qos0 } else { 0 };
+        let harmless = if ended.reason == Discard::SessionTimeout {
+            qos0
+        } else {
+            0
+        };
         counters.discard(ended.reason, count - begun - harmless, client);
         counters.discard(Discard::SessionExpired, harmless, client);
         counters.discard(Discard::GroupQos2, begun, client);
