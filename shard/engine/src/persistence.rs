@@ -188,6 +188,10 @@ impl Persistence {
         self.parked.push(key);
     }
 
+    pub(crate) fn parked(&self) -> &[ConnectionKey] {
+        &self.parked
+    }
+
     pub(crate) fn take_parked(&mut self) -> Vec<ConnectionKey> {
         core::mem::take(&mut self.parked)
     }

@@ -215,6 +215,9 @@ def test_a_node_that_stood_still(nodes):
     near.subscribe(("new/+", 1))
     still.process.send_signal(signal.SIGCONT)
     until(lambda: connected(one) == NODES - 1 and connected(still) == NODES - 1, "it is back", 40)
+    # Until it has rejoined, a publish would end its connection.
+    until(still.ready, "it is ready", 40)
+    wait_until_replicated(nodes)
     reach(far, near, "new/x")
     far.subscribe(("newer/+", 1))
     reach(one.client("p"), far, "newer/x")

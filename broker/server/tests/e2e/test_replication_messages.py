@@ -125,8 +125,35 @@ def test_a_resumed_node_does_not_bring_back_old_retained_values(start, tmp_path,
             assert client.publish(f"state/{name}", "new", 1, retain=True).code < 0x80
     finally:
         victim.process.send_signal(signal.SIGCONT)
-    assert patient.expect(wire.PUBACK, 40).code < 0x80
+    # The node cannot tell this client from those that have left.
+    patient.expect_disconnect(0x9C, 40)
     wait_until_replicated(nodes)
     reader = survivor.client("reader")
     reader.subscribe(*((f"state/{name}", 0) for name in old))
     assert reader.payloads(3) == [b"new"] * 3
+
+
+def test_a_resumed_node_does_not_deliver_what_its_clients_have_repeated_elsewhere(start, tmp_path, idle):
+    survivor, victim, _ = nodes = form(start, tmp_path, idle)
+    valve_id = client_led_by(nodes, survivor, "valve")
+    valve = connect(survivor, valve_id)
+    valve.subscribe(("valve/#", 1))
+    stored = client_led_by(nodes, victim, "stored")
+    old = {stored: connect(victim, stored), "clean": victim.client("clean")}
+    victim.expect_log("shard_overloaded")
+    suspend(victim)
+    try:
+        for name, client in old.items():
+            client.send(wire.publish(f"valve/{name}", "open", 1, 1))
+        for name in old:
+            with survivor.client(name) if name == "clean" else connect(survivor, name) as client:
+                for payload in ("open", "close"):
+                    assert client.publish(f"valve/{name}", payload, 1).code == 0
+        assert valve.payloads(4) == [b"open", b"close"] * 2
+        valve.disconnect()
+    finally:
+        victim.process.send_signal(signal.SIGCONT)
+    assert b"\x40\x02" not in old["clean"].rest(40)
+    wait_until_replicated(nodes)
+    assert victim.client("last").publish("valve/last", "last", 1).code == 0
+    assert collect(survivor, valve_id, 1) == ["last"]

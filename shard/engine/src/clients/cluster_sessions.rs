@@ -10,8 +10,8 @@ use shard_replication::ClaimNumber;
 use shard_session::Will;
 use wire_message::{ClientId, PublisherId};
 
-use super::Session;
 use super::delivery_filter::DeliveryFilter;
+use super::{Clients, Session};
 use crate::interface::Evacuation;
 use crate::key::{ConnectionKey, SessionKey};
 
@@ -25,6 +25,8 @@ pub(crate) struct ClusterSessions {
     filter: DeliveryFilter,
     /// Whether the outbox holds messages, which the fast path would overtake.
     has_outbox: bool,
+    /// Whether publishes may have to wait because the shard has been paused.
+    is_holding_input: bool,
     /// At most one for each copy that this shard has made.
     ended_wills: VecDeque<EndedWill>,
     /// The address of the listener that has accepted each tunneled connection, unless this node's has the same.
@@ -39,7 +41,20 @@ pub(crate) struct EndedWill {
     publisher: PublisherId,
 }
 
+impl Clients {
+    /// Sets whether publishes may have to wait after a pause, which the fast path does not check.
+    pub(crate) fn set_holding_input(&mut self, is_holding: bool) {
+        if core::mem::replace(&mut self.cluster.is_holding_input, is_holding) != is_holding {
+            self.update_fast_path();
+        }
+    }
+}
+
 impl ClusterSessions {
+    pub(crate) const fn is_holding_input(&self) -> bool {
+        self.is_holding_input
+    }
+
     /// The number of a clean session's claim, or `None` for a session that runs on its partition's leader.
     pub(crate) fn claim_number(&self, key: SessionKey) -> Option<ClaimNumber> {
         self.claim_numbers.get(&key.index()).copied()

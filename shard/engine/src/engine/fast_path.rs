@@ -69,6 +69,7 @@ impl Clients {
         self.fast = self.settings.allows_fast_path()
             && !self.generations.has_rewrites()
             && !self.cluster.has_outbox()
+            && !self.cluster.is_holding_input()
             && self.memory.pressure() < MemoryPressure::Critical
             && !self.authorizer.is_traced()
             && !self.rules.needs_general_path();

@@ -66,6 +66,11 @@ impl Engine {
         let Some((session, _)) = self.clients.session_of(key) else {
             return Step::Gone;
         };
+        if self.clients.cluster.is_holding_input()
+            && let Some(step) = self.hold_after_pause(key, publish.retain, now)
+        {
+            return step;
+        }
         // First, because an alias mapping applies even if the message is rejected.
         let topic = match self.resolve_alias(key, publish) {
             Ok(topic) => topic,

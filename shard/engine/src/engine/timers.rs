@@ -91,7 +91,7 @@ impl Engine {
     /// connection times out for as long again, at most [`PAUSE_GRACE_MAX`].
     pub fn paused(&mut self, length: Duration, now: Instant) {
         self.grace_until = self.grace_until.max(now + length.min(PAUSE_GRACE_MAX));
-        self.replicated_wills().handle_pause(length, now);
+        self.handle_pause(length, now);
     }
 
     /// A transport received bytes that it cannot pass on yet, such as part of a TLS record. They

@@ -10,6 +10,7 @@ use wire_mqtt::forward::Form;
 use wire_mqtt::{PacketId, Version, forward};
 
 use crate::interface::DedupTag;
+use crate::key::ConnectionKey;
 use crate::limits::SHARED_PAYLOAD_MIN;
 
 /// The number of cached encodings: MQTT 5 or 3, times QoS, times RETAIN.
@@ -31,6 +32,8 @@ pub(crate) struct Envelope<'a> {
     pub(crate) outbox_record: Option<Number>,
     /// Whether a client waits for durability.
     pub(crate) is_urgent: bool,
+    /// That client's connection, if the message is its own PUBLISH.
+    pub(crate) waiting_publisher: Option<ConnectionKey>,
     /// Whether the broker has yet to accept the message, so that the disk budget applies.
     pub(crate) is_new: bool,
     /// The PUBLISH as received, if other shards are to get that in a batch instead of a shared message.
@@ -101,6 +104,7 @@ impl<'a> Envelope<'a> {
             tag: None,
             outbox_record: None,
             is_urgent: false,
+            waiting_publisher: None,
             is_new: false,
             packet: None,
             arrived_at: message.received_at,

@@ -1,5 +1,6 @@
 //! Clusters of engines, driven by hand. The simulator covers replication under random faults.
 
+mod absence;
 mod barriers;
 mod disks;
 mod evacuation;

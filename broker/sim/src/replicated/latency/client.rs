@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use shard_engine::Engine;
-use shard_replication::{Member, PartitionMap};
+use shard_replication::{self as replication, Member, PartitionMap};
 use wire_client::{Client, Event, Settings, State};
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{Connect, FilterRequest, PacketId, Publish, SubscribeProperties, Version};
@@ -22,7 +22,10 @@ const PROBE_TOPIC: &str = "$delayed/0/$clean/probe";
 /// The DISCONNECT for a publisher whose PUBREC has waited for `store.wait_max`.
 const QUOTA_EXCEEDED: [u8; 3] = [0xE0, 1, 0x97];
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// The DISCONNECT for a publisher whose node has voided its unacknowledged messages.
+const USE_ANOTHER_SERVER: [u8; 3] = [0xE0, 1, 0x9C];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Job {
     /// It has a connection of its own, because a publisher's messages wait behind its due delayed ones.
     Probe,
@@ -35,6 +38,10 @@ pub(super) struct CleanClient {
     is_subscribed: bool,
     protocol: Client,
     node: Option<Member>,
+    /// Its node's generation in each shard's map when it last knew of a complete exchange, or first connected.
+    generations: Vec<Option<replication::Version>>,
+    /// Whether its node has been paused during this connection.
+    has_seen_pause: bool,
     pub(super) exchange: Option<Exchange>,
 }
 
@@ -55,6 +62,8 @@ impl CleanClient {
                 ..Settings::default()
             }),
             node: None,
+            generations: Vec::new(),
+            has_seen_pause: false,
             exchange: None,
         }
     }
@@ -82,7 +91,7 @@ impl CleanClient {
         match node.filter(|it| it.is_reading(context.now)) {
             Some(node) if self.node.is_none() => self.connect(node, context),
             Some(node) => self.receive(node, &mut messages, context)?,
-            None => {}
+            None => self.has_seen_pause = self.node.is_some(),
         }
         Ok(messages)
     }
@@ -165,8 +174,20 @@ impl CleanClient {
         let sent = self.protocol.connect(&connect, context.now, &mut bytes);
         sent.expect("the packet is valid");
         self.node = Some(member);
+        if self.generations.is_empty() {
+            self.generations = generations(node);
+        }
         node.machine.open(socket, context.now);
         node.machine.send(socket, &bytes, context.now);
+    }
+
+    /// Whether its node was marked as failed, and may hold a publish of it: with QoS 0 only after a pause.
+    fn may_be_void(&self, node: &Node) -> bool {
+        let may_wait = match self.job {
+            Job::Subscribe => self.has_seen_pause,
+            Job::Probe | Job::Publish => !self.is_bounded(Qos::ExactlyOnce),
+        };
+        may_wait && (self.generations.contains(&None) || generations(node) != self.generations)
     }
 
     fn receive(
@@ -177,13 +198,18 @@ impl CleanClient {
     ) -> Checked {
         let (bytes, has_ended) = node.machine.take(self.socket());
         let may_time_out = self.job != Job::Subscribe && !self.is_bounded(Qos::ExactlyOnce);
-        if has_ended && may_time_out && bytes.ends_with(&QUOTA_EXCEEDED) {
-            *self = Self::new(self.job);
+        let is_void = bytes.ends_with(&USE_ANOTHER_SERVER) && self.may_be_void(node);
+        if has_ended && (is_void || may_time_out && bytes.ends_with(&QUOTA_EXCEEDED)) {
+            self.generations = core::mem::replace(self, Self::new(self.job)).generations;
             return Ok(());
+        }
+        if self.is_bounded(Qos::ExactlyOnce) {
+            self.generations = generations(node);
         }
         ensure(!has_ended, "liveness", || {
             let name = label(node.process.member.node);
-            format!("n{name} closes a clean connection after {bytes:02x?}")
+            let job = self.job;
+            format!("n{name} closes a clean connection ({job:?}) after {bytes:02x?}")
         })?;
         if bytes.is_empty() {
             return Ok(());
@@ -227,4 +253,9 @@ fn packet<'a>(topic: &'a str, qos: Qos, payload: &'a [u8]) -> Publish<'a> {
         qos,
         ..Publish::new(TopicRef::new(topic).expect("the topic is valid"), payload)
     }
+}
+
+fn generations(node: &Node) -> Vec<Option<replication::Version>> {
+    let id = node.process.member.node;
+    node.maps().map(|map| map?.generation(id)).collect()
 }

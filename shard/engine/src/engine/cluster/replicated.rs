@@ -15,9 +15,11 @@
 //! | [`CopyRequests`], [`CopyAnswers`] | second copies of retained messages | `retained` |
 //! | `buffers::Terms`, `buffers::Levels` | action buffers | `buffers` |
 //! | [`WillCopies`] | wills of clean sessions | `wills` |
+//! | [`Absence`] | pauses, cuts and failures of nodes | `leadership`, `wills` |
 //! | `disks` | disk budgets of all nodes | here |
 //! | `proxy` | connections to sessions on other nodes | `placement` |
 
+mod absence;
 mod addressed;
 mod buffers;
 mod claimant;
@@ -51,7 +53,7 @@ mod view;
 mod wills;
 
 use core::time::Duration;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use shard_replication::{
     Channels, ClaimMessage, ClaimTable, Command, Endpoint, Incarnation, MalformedFrame,
@@ -60,6 +62,7 @@ use shard_replication::{
 use store_model::DiskPressure;
 use wire_message::Instant;
 
+use self::absence::Absence;
 use self::buffers::ActionBuffers;
 use self::claimant::Claimant;
 use self::confirmations::Confirmations;
@@ -74,7 +77,7 @@ use self::readiness::Readiness;
 use self::retained::{CopyAnswers, CopyRequests};
 use self::scan::SessionScan;
 use self::unloading::Unloading;
-use self::wills::{DelegatedWills, LateCopies, ReplicatedWills, WillCopies};
+use self::wills::{LateCopies, ReplicatedWills, WillCopies, WillId};
 use super::Cluster;
 use crate::clients::TimerId;
 use crate::engine::Engine;
@@ -120,7 +123,8 @@ pub(crate) struct Replicated {
     claimant: Claimant,
     will_copies: WillCopies,
     will_scan: SessionScan,
-    delegated_wills: DelegatedWills,
+    /// The wills that are left to the leaders with their copies. At most one for each connection that was open during an absence.
+    delegated_wills: VecDeque<(PartitionId, WillId)>,
     late_copies: LateCopies,
     /// The partitions whose last leader was still reachable when it was replaced, and so has raised the disconnect events.
     handed_over: BTreeSet<PartitionId>,
@@ -130,11 +134,8 @@ pub(crate) struct Replicated {
     /// Whether the controller has said that this node is failed, whatever its map says.
     is_excluded: bool,
     stalls: Stalls,
-    /// Since when this shard is excluded, or has no channels to a majority of the live nodes.
-    isolated_since: Option<Instant>,
+    absence: Absence,
     isolation_scan: SessionScan,
-    /// The end of this shard's last pause that was long enough for a failover.
-    resumed_at: Instant,
     retry_at: Instant,
     ping_at: Instant,
 }
@@ -226,6 +227,7 @@ impl Engine {
         self.cluster.replicated = Some(Box::new(Replicated {
             store: ReplicatedStore::new(&settings, info.shard, info.shards, info.clock),
             readiness: Readiness::new(info.shard),
+            absence: Absence::new(settings.failover_timeout),
             settings,
             channels: Channels::default(),
             withdrawals: Withdrawals::default(),
@@ -246,16 +248,14 @@ impl Engine {
             claimant: Claimant::default(),
             will_copies: WillCopies::default(),
             will_scan: SessionScan::default(),
-            delegated_wills: DelegatedWills::default(),
+            delegated_wills: VecDeque::new(),
             late_copies: LateCopies::default(),
             handed_over: BTreeSet::new(),
             proxy: proxy::Proxy::default(),
             unplaced: Vec::new(),
             is_excluded: false,
             stalls: Stalls::default(),
-            isolated_since: None,
             isolation_scan: SessionScan::default(),
-            resumed_at: Instant::ZERO,
             retry_at: Instant::ZERO,
             ping_at: Instant::ZERO,
         }));
@@ -456,6 +456,7 @@ impl Engine {
             state.readiness.retry();
             state.copy_requests.retry();
             self.check_isolation(now);
+            self.tick_hold(now, out);
             self.resume_unplaced(out);
             self.retry_claims(now, out);
             self.replicated_wills().publish_due();

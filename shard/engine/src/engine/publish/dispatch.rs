@@ -129,6 +129,7 @@ impl Engine {
         let message = *envelope.message();
         envelope.dedup = self.clients.dedup_tag_for(session, publish, now);
         envelope.is_urgent = self.clients.is_strict(key);
+        envelope.waiting_publisher = envelope.is_urgent.then_some(key);
         envelope.is_new = true;
         let pinned = self.take_pinned_route(key);
         match self.route(envelope, pinned.as_deref(), Scope::All, now, out) {

@@ -119,7 +119,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let runs = self.retained_runs(key, input, now);
+        let runs = self.retained_runs(key, input);
         let Some((session, _)) = self.clients.session_of(key) else {
             return false;
         };
@@ -142,15 +142,13 @@ impl Engine {
         &mut self,
         key: ConnectionKey,
         input: &'p [u8],
-        now: Instant,
     ) -> Vec<(Publish<'p>, Run)> {
         let mut runs: Vec<(Publish<'_>, Run)> = Vec::new();
         let clients = &self.clients;
         let connection = clients
             .connections
             .get(key)
-            .filter(|it| it.is_free() && !it.mounted)
-            .filter(|it| self.cluster.retained_hold(it.accepted_at, now).is_none());
+            .filter(|it| it.is_free() && !it.mounted);
         let Some((version, Some(session))) = connection.map(|it| (it.version, it.session)) else {
             return runs;
         };

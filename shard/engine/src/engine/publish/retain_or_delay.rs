@@ -79,11 +79,6 @@ impl Engine {
         out: &mut Outputs,
     ) -> Result<Watermarks, Step> {
         if self.retain_outcome(key).is_none() {
-            if let Some(connection) = self.clients.connections.get(key)
-                && let Some(until) = self.cluster.retained_hold(connection.accepted_at, now)
-            {
-                return Err(self.retain_later(key, until));
-            }
             let topic = TopicKey::new(envelope.message().topic, self.info.seed);
             if self.rings.is_behind(topic.owner(self.info.shards)) {
                 return Err(self.clients.park_for_store(key, now));
@@ -96,6 +91,25 @@ impl Engine {
         }
         let outcome = self.retain_outcome(key).cloned().ok_or(Step::Gone)?;
         outcome.map_err(|why| self.refuse_unretained(key, publish, why, now, out))
+    }
+
+    /// Parks the PUBLISH of a connection that is older than a long pause of this shard, unless it is retained already.
+    #[inline(never)]
+    pub(super) fn hold_after_pause(
+        &mut self,
+        key: ConnectionKey,
+        is_retained: bool,
+        now: Instant,
+    ) -> Option<Step> {
+        let connection = self.clients.connections.get(key)?;
+        let until = self
+            .cluster
+            .hold_after_pause(connection.accepted_at, is_retained, now)?;
+        if self.retain_outcome(key).is_some_and(Result::is_ok) {
+            return None;
+        }
+        self.cluster.note_held(key);
+        Some(self.retain_later(key, until))
     }
 
     /// Parks a PUBLISH, and forgets the outcomes for it and the following ones, so that they are retained in order.

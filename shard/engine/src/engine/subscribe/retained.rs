@@ -175,7 +175,7 @@ impl Engine {
         if retaining == Retaining::Client
             && self
                 .cluster
-                .retained_hold(message.received_at(), now)
+                .hold_after_pause(message.received_at(), true, now)
                 .is_some()
         {
             return Err(NotRetained::Fetching);

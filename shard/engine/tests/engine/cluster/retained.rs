@@ -52,7 +52,7 @@ impl Nodes {
     }
 
     /// Tells a node that it was paused for longer than the failover timeout. Its rings are not read yet.
-    fn end_pause(&mut self, node: usize) {
+    pub(crate) fn end_pause(&mut self, node: usize) {
         let broker = &mut self.brokers[node];
         let now = broker.now + Duration::from_millis(1);
         broker.now = now;

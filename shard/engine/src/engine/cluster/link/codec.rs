@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use cluster_link::link::{DeliveryTag, LinkError, MessagePayload, PacketsPayload, Payload, Rpc};
+use cluster_link::link::{
+    DeliveryTag, LinkError, MessagePayload, PacketsPayload, Payload, Rpc, Target,
+};
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
 use wire_mqtt::{PlainPublish, Version};
@@ -230,6 +232,25 @@ pub(crate) enum DecodedPayload {
 }
 
 impl DecodedPayload {
+    /// Leaves a transmission that `is_fenced` only to the ordinary subscriptions of clean sessions, which no retransmission reaches.
+    pub(super) fn fence(mut self, is_fenced: impl FnOnce(DeliveryTag) -> bool) -> Self {
+        if let Self::Message {
+            groups,
+            tag: Some(tag),
+            ..
+        } = &mut self
+            && is_fenced(*tag)
+        {
+            if matches!(tag.target, Target::Partition(..)) {
+                return Self::Nothing;
+            }
+            groups.clear();
+            (tag.epochs, tag.transmission) = (tag.epochs.without_leaders(), None);
+            tag.target = Target::Subscribers;
+        }
+        self
+    }
+
     pub(crate) fn message(
         payload: MessagePayload<'_>,
         clock: WallClock,

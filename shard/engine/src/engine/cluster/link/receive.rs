@@ -72,7 +72,8 @@ impl Engine {
                 DecodedPayload::Rpc(to, Some(Box::new(rpc.into_owned())))
             }
             Some(Payload::Message(payload)) => {
-                DecodedPayload::message(payload, self.info.clock, now)?
+                let decoded = DecodedPayload::message(payload, self.info.clock, now)?;
+                decoded.fence(|tag| self.cluster.is_fenced(key.peer, tag))
             }
 
             Some(Payload::Packets(payload)) => {

@@ -13,6 +13,7 @@ use super::Replicated;
 use super::disks::leader_share;
 use super::limits::ISOLATED_SESSIONS_PER_TICK_MAX;
 use super::readiness::Stage;
+use super::view::View;
 use crate::engine::Engine;
 use crate::interface::{Cause, Interested, Output, Outputs, RequestId, RingMessage};
 use crate::key::SessionKey;
@@ -60,6 +61,7 @@ impl Engine {
             self.clients.cluster.filter_mut().forget_unreplicated();
         }
         state.settings.generation.update(&map, own);
+        state.absence.handle_map(&map, own);
         state
             .kept_filters
             .handle_map(map.level(), state.settings.generation.stamp());
@@ -283,17 +285,20 @@ impl Engine {
         }
         let has_majority = 2 * reached > live;
         let failed = state.store.map().map_or(0, |it| it.failed_nodes().count());
-        state.set_cut_off(!has_majority && live + failed > 2, now);
+        let is_cut_off = !has_majority && live + failed > 2;
+        let is_routing = state.readiness.stage() == Stage::Routing;
+        state.absence.set_cut_off(is_cut_off, is_routing, now);
+        if is_cut_off {
+            state.note_absence(now);
+        }
         self.clients
             .diagnostics
             .recent_mut()
             .set_in_minority(!has_majority);
-        if has_majority && !state.is_excluded {
-            state.isolated_since = None;
-        } else if now.since(*state.isolated_since.get_or_insert(now))
-            >= state.settings.failover_timeout
+        if state
+            .absence
+            .set_isolated(!has_majority || state.is_excluded, now)
         {
-            state.isolated_since = Some(now);
             state.isolation_scan.request();
         }
     }
@@ -305,7 +310,7 @@ impl Engine {
             let Some(key) = state.isolation_scan.advance(&self.clients.sessions) else {
                 return;
             };
-            if state.isolated_since.is_some() && self.clients.cluster.claim_number(key).is_none() {
+            if state.absence.is_isolated() && self.clients.cluster.claim_number(key).is_none() {
                 self.disconnect_hosted(key, now, out);
             }
         }
@@ -365,22 +370,7 @@ impl Engine {
             self.interest_sync().send_status(to, true, out);
         }
         if begins_routing {
-            // Invalidates the routes of parked messages.
-            self.cluster.barriers.count_answered();
-            let state = self.cluster.replication();
-            if !state.producer.view().suspended.is_subset(&view.suspended) {
-                state.will_scan.request();
-            }
-            let has_routed = state.producer.view().own_stamp().is_some();
-            if has_routed && !state.producer.is_live(state.settings.generation.stamp()) {
-                state.note_absence(now);
-            }
-            state.producer.set_view(Arc::unwrap_or_clone(view));
-            state.claimant.restart_report();
-            state.will_copies.await_claims(now);
-            self.reconcile_streams(out);
-            self.resume_unplaced(out);
-            self.backlog_handler().pull_all();
+            self.begin_routing(Arc::unwrap_or_clone(view), now, out);
         }
         for (shard, id) in passed {
             if shard == self.info.shard {
@@ -390,6 +380,33 @@ impl Engine {
                     .push(shard, RingMessage::StoredBarrierPassed(id), out);
             }
         }
+    }
+
+    /// Begins to send to the leaders of a new view.
+    fn begin_routing(&mut self, view: View, now: Instant, out: &mut Outputs) {
+        // Invalidates the routes of parked messages.
+        self.cluster.barriers.count_answered();
+        let state = self.cluster.replication();
+        if !state.producer.view().suspended.is_subset(&view.suspended) {
+            state.will_scan.request();
+        }
+        let has_routed = state.producer.view().own_stamp().is_some();
+        let may_have_failed =
+            has_routed && !state.producer.is_live(state.settings.generation.stamp());
+        if may_have_failed {
+            state.note_absence(now);
+        }
+        // The map does not tell a failure from the balancer taking all of a node's partitions.
+        let was_absent = state.absence.take_noticed() && may_have_failed;
+        let publishers = was_absent.then(|| self.void_unacknowledged());
+        let state = self.cluster.replication();
+        state.producer.set_view(view);
+        state.claimant.restart_report();
+        state.will_copies.await_claims(now);
+        self.close_publishers(publishers.into_iter().flatten(), now, out);
+        self.reconcile_streams(out);
+        self.resume_unplaced(out);
+        self.backlog_handler().pull_all();
     }
 
     pub(super) fn schedule_loaded_delayed(&mut self, now: Instant) {

@@ -62,3 +62,6 @@ pub(crate) const UNLOAD_VISITS_PER_TURN_MAX: usize = 16_384;
 
 /// Sessions whose clients an isolated shard disconnects in a tick. The next tick continues.
 pub(crate) const ISOLATED_SESSIONS_PER_TICK_MAX: usize = 2048;
+
+/// Failed nodes whose old transmissions a shard refuses. Full: those that the map no longer has are forgotten.
+pub(super) const FAILURES_MAX: usize = 1024;

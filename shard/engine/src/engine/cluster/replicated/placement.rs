@@ -28,7 +28,7 @@ impl Replicated {
     pub(super) fn serves(&self, partition: PartitionId) -> bool {
         self.store.is_loaded(partition)
             && (self.readiness.stage() == Stage::Routing || self.has_routed_to(partition))
-            && self.isolated_since.is_none()
+            && !self.absence.is_isolated()
     }
 
     /// Whether a partition has the same leader as in the last epoch in which this shard was routing, and was not suspended then.

@@ -16,6 +16,7 @@ use super::picks::Picks;
 use super::view::View;
 use crate::engine::publish::{Scope, add_header};
 use crate::interface::GroupPick;
+use crate::key::ConnectionKey;
 use crate::persistence::{CONFIRMED, CONFIRMED_RANGE, MessageRange, Persistence, Watermarks};
 use crate::routing::PinnedRoute;
 
@@ -97,6 +98,8 @@ struct Unconfirmed {
     position: QueuePosition,
     message: Arc<Message>,
     audience: Audience,
+    /// The connection whose acknowledgement waits for it, if a client has published it with strict durability.
+    publisher: Option<ConnectionKey>,
     /// The picks at destinations whose fencing tokens (stamps) have not changed since.
     picks: Picks,
     /// The target of its first transmission.
@@ -285,6 +288,27 @@ impl Producer {
         self.last_watermark()
     }
 
+    /// Names the connection whose acknowledgement waits for the last message.
+    pub(super) fn set_publisher(&mut self, publisher: Option<ConnectionKey>) {
+        if let Some(last) = self.messages.back_mut() {
+            last.publisher = publisher;
+        }
+    }
+
+    /// Drops the messages that clients wait for, and returns their connections. These must be closed before the next
+    /// [`Self::advance`], for which the messages count as confirmed. [`Self::set_view`] must follow.
+    pub(super) fn take_unacknowledged(&mut self) -> Vec<ConnectionKey> {
+        let mut publishers = Vec::new();
+        for queue in [&mut self.held, &mut self.messages] {
+            queue.retain(|one| {
+                self.bytes -= one.publisher.map_or(0, |_| one.message.cost_bytes());
+                publishers.extend(one.publisher);
+                one.publisher.is_none()
+            });
+        }
+        publishers
+    }
+
     /// Queues a message for a partition. Without a producer ID and number, it gets this shard's when it is first sent.
     pub(super) fn enqueue(
         &mut self,
@@ -313,6 +337,7 @@ impl Producer {
             position,
             message,
             audience,
+            publisher: None,
             picks: Picks::default(),
             target,
             identity,

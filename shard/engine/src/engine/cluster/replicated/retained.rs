@@ -157,17 +157,6 @@ impl CopyAnswers {
 }
 
 impl Cluster {
-    /// Until when a client's retained message must wait, if it may have been sent as early as `earliest`.
-    ///
-    /// During a long pause of this shard, the client may have retained newer values through another node, and a new timestamp
-    /// would put the old message above them. The wait lets the cluster end that connection first.
-    #[inline]
-    pub(crate) fn retained_hold(&self, earliest: Instant, now: Instant) -> Option<Instant> {
-        let state = self.replicated.as_ref()?;
-        let end = state.recovery_end(state.resumed_at);
-        (earliest < state.resumed_at && now < end).then_some(end)
-    }
-
     /// Requests a second copy of a retained message that has just been written, if it needs one.
     #[inline]
     pub(crate) fn copy_retained(&mut self, message: &Arc<Message>, journal: &Journal) {

@@ -181,6 +181,7 @@ impl Engine {
         let (message, audience) = (Arc::clone(envelope.owned()), Audience { is_plain, scope });
         let producer = &mut self.cluster.replication().producer;
         let waits = producer.push(message, audience, picks, tag, &waits, is_held);
+        producer.set_publisher(envelope.waiting_publisher);
         Routed::Sent(is_plain || is_held || !picks.is_empty(), waits)
     }
 

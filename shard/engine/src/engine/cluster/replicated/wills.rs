@@ -1,12 +1,10 @@
 //! Wills in a cluster: one is published if its device is gone, and not merely because a node is.
 
 mod copies;
-mod delegated;
 mod late;
 mod update;
 
 use core::num::NonZeroU64;
-use core::time::Duration;
 use std::sync::Arc;
 
 use cluster_link::FeatureLevel;
@@ -29,7 +27,6 @@ use crate::rules::Publisher;
 use crate::settings::ShardInfo;
 
 pub(super) use self::copies::WillCopies;
-pub(super) use self::delegated::DelegatedWills;
 pub(super) use self::late::LateCopies;
 pub(super) use self::update::{WillId, WillUpdate};
 
@@ -42,16 +39,7 @@ impl Replicated {
     }
 
     fn is_in_service(&self) -> bool {
-        self.readiness.stage() == Stage::Routing && self.isolated_since.is_none()
-    }
-
-    pub(super) fn recovery_end(&self, now: Instant) -> Instant {
-        now + self.settings.failover_timeout * 2
-    }
-
-    fn begin_recovery(&mut self, now: Instant) {
-        self.delegated_wills.begin(now..self.recovery_end(now));
-        self.note_absence(now);
+        self.readiness.stage() == Stage::Routing && !self.absence.is_isolated()
     }
 
     /// Records that the other nodes may have gone on without this one until `now`.
@@ -63,18 +51,7 @@ impl Replicated {
 
     /// Whether the shard is in service, and has recovered from its last absence.
     pub(super) fn has_recovered(&self, now: Instant) -> bool {
-        self.is_in_service() && !self.delegated_wills.is_recovering(now)
-    }
-
-    /// Records whether the other nodes go on without this one. Its recovery lasts until it has their partition map.
-    pub(super) fn set_cut_off(&mut self, is_cut_off: bool, now: Instant) {
-        let is_rejoining =
-            self.delegated_wills.is_recovering(now) && self.readiness.stage() != Stage::Routing;
-        if is_cut_off {
-            self.begin_recovery(now);
-        } else if is_rejoining {
-            self.delegated_wills.prolong(self.recovery_end(now));
-        }
+        self.is_in_service() && !self.absence.is_recovering(now)
     }
 
     /// Sends an update at the end of the turn, or as soon as the partition has a leader. Returns false if too much is waiting.
@@ -98,14 +75,6 @@ impl Replicated {
             return true;
         }
         false
-    }
-}
-
-impl Cluster {
-    /// Whether this shard is cut off, or has just been paused or cut off. Clients may be elsewhere without its knowledge.
-    pub(crate) fn is_recovering(&self, now: Instant) -> bool {
-        let state = self.replicated.as_ref();
-        state.is_some_and(|it| it.delegated_wills.is_recovering(now))
     }
 }
 
@@ -221,20 +190,6 @@ impl ReplicatedWills<'_> {
         }
     }
 
-    /// Handles a pause of this shard. Clients have left it during a long one, and it is about to find their connections closed.
-    pub(crate) fn handle_pause(&mut self, length: Duration, now: Instant) {
-        let Some(state) = &mut self.cluster.replicated else {
-            return;
-        };
-        // The other nodes count from the last heartbeat before the pause.
-        if length >= state.settings.failover_timeout * 3 / 4 {
-            state.resumed_at = now;
-        }
-        if length >= state.settings.failover_timeout {
-            state.begin_recovery(now);
-        }
-    }
-
     /// After a pause or while cut off, leaves a due will to the leader with its copy. That knows whether it is published already, or outdated.
     #[inline]
     pub(crate) fn delegate(&mut self, key: SessionKey, now: Instant) -> Option<()> {
@@ -246,24 +201,24 @@ impl ReplicatedWills<'_> {
             .filter(|it| it.connection.is_none())?;
         let will = session
             .will()
-            .filter(|it| state.delegated_wills.covers(it.received_at(), now))?;
+            .filter(|it| state.absence.covers(it.received_at(), now))?;
         let id = WillId {
             client: self.clients.hash_of(session.client.as_str()),
             number: will.copy()?.get(),
         };
         let partition = state.partition_of(session.client.as_str());
-        state.delegated_wills.push(partition, id);
+        state.delegated_wills.push_back((partition, id));
         self.clients.sessions.get_mut(key)?.take_will().map(drop)
     }
 
     /// Asks the leaders to publish those wills, when they know which clients are connected.
     pub(super) fn send_delegated(&mut self) {
         let (state, now) = (self.cluster.replication(), self.clients.now);
-        if state.is_in_service() && state.will_copies.are_claims_reported(now) {
-            for (partition, id) in state
-                .delegated_wills
-                .take_due(WILL_COPIES_PER_RETRY_MAX, now)
-            {
+        if state.has_recovered(now) && state.will_copies.are_claims_reported(now) {
+            for _ in 0..WILL_COPIES_PER_RETRY_MAX {
+                let Some((partition, id)) = state.delegated_wills.pop_front() else {
+                    return;
+                };
                 state.send_will_update(
                     partition,
                     &WillUpdate::Publish(id, state.settings.member),

@@ -1,0 +1,237 @@
+//! A node that was absent: paused, cut off or excluded while the others went on.
+//!
+//! Its clients may have repeated their publishes through other nodes by then, and sent later ones. So what it had not
+//! acknowledged is void. It closes those connections when it rejoins, and the other nodes store nothing that it sent before.
+
+use core::ops::Range;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_link::link::{DeliveryTag, Epoch};
+use cluster_link::{NodeId, Peer};
+use shard_replication::{Member, PartitionMap};
+use wire_message::Instant;
+use wire_mqtt::ReasonCode;
+
+use super::limits::FAILURES_MAX;
+use crate::clients::{Clients, Wait};
+use crate::engine::Engine;
+use crate::engine::cluster::Cluster;
+use crate::interface::Outputs;
+use crate::key::ConnectionKey;
+
+/// What a shard knows about its own absences, and those of other nodes.
+#[derive(Debug, Default)]
+pub(super) struct Absence {
+    failover_timeout: Duration,
+    /// Since when this shard is excluded, or has no channels to a majority of the live nodes.
+    isolated_since: Option<Instant>,
+    /// The end of the last pause that was long enough for a failover.
+    resumed_at: Instant,
+    /// Until when all publishes of older connections wait after it, and not only retained ones.
+    holds_all_until: Instant,
+    /// From the end of the last pause or cut, until the shard has found its closed connections and rejoined the cluster.
+    recovery: Range<Instant>,
+    /// Whether it has noticed an absence since it last began to route.
+    is_noticed: bool,
+    /// The connections whose PUBLISH waits after a pause.
+    held: BTreeSet<ConnectionKey>,
+    /// The latest epoch in which each node was marked as failed. At [`FAILURES_MAX`], removed nodes are forgotten.
+    failures: BTreeMap<NodeId, Epoch>,
+}
+
+impl Absence {
+    pub(super) fn new(failover_timeout: Duration) -> Self {
+        Self {
+            failover_timeout,
+            ..Self::default()
+        }
+    }
+
+    fn recovery_end(&self, start: Instant) -> Instant {
+        start + self.failover_timeout * 2
+    }
+
+    /// Records a pause, and returns whether it was as long as the failover timeout.
+    fn handle_pause(&mut self, length: Duration, now: Instant) -> bool {
+        // The other nodes count from the last heartbeat before the pause.
+        if length >= self.failover_timeout * 3 / 4 {
+            (self.resumed_at, self.is_noticed) = (now, true);
+        }
+        let is_long = length >= self.failover_timeout;
+        if is_long {
+            self.holds_all_until = now + self.failover_timeout;
+            self.recovery = now..self.recovery_end(now);
+        }
+        is_long
+    }
+
+    /// Records whether the other nodes go on without this one. Its recovery lasts until it routes by their partition map.
+    pub(super) fn set_cut_off(&mut self, is_cut_off: bool, is_routing: bool, now: Instant) {
+        if is_cut_off {
+            self.recovery = now..self.recovery_end(now);
+        } else if self.is_recovering(now) && !is_routing {
+            self.recovery.end = self.recovery_end(now);
+        }
+    }
+
+    /// Records whether the shard is isolated. Returns true after each failover timeout for which that lasts.
+    pub(super) fn set_isolated(&mut self, is_isolated: bool, now: Instant) -> bool {
+        self.is_noticed |= is_isolated;
+        let since = is_isolated.then(|| self.isolated_since.unwrap_or(now));
+        let is_due = since.is_some_and(|it| now.since(it) >= self.failover_timeout);
+        self.isolated_since = if is_due { Some(now) } else { since };
+        is_due
+    }
+
+    pub(super) const fn is_isolated(&self) -> bool {
+        self.isolated_since.is_some()
+    }
+
+    pub(super) fn is_recovering(&self, now: Instant) -> bool {
+        now < self.recovery.end
+    }
+
+    /// Whether a connection that is found closed now may have ended during the absence.
+    pub(super) fn covers(&self, connected_at: Instant, now: Instant) -> bool {
+        connected_at < self.recovery.start && self.is_recovering(now)
+    }
+
+    /// Until when a message that may date from `earliest` must wait, so that the shard learns first whether it was absent.
+    /// A retained one waits longer, because it would get a new timestamp and replace a later value for good.
+    fn hold_until(&self, earliest: Instant, is_retained: bool, now: Instant) -> Option<Instant> {
+        let end = if is_retained {
+            self.recovery_end(self.resumed_at)
+        } else {
+            self.holds_all_until
+        };
+        (earliest < self.resumed_at && now < end).then_some(end)
+    }
+
+    fn is_holding(&self, now: Instant) -> bool {
+        self.hold_until(Instant::ZERO, true, now).is_some()
+    }
+
+    /// Records which nodes a map has marked as failed.
+    pub(super) fn handle_map(&mut self, map: &PartitionMap, own: Member) {
+        self.is_noticed |= !map.is_live(own);
+        if self.failures.len() >= FAILURES_MAX {
+            self.failures
+                .retain(|node, _| map.registration(*node).is_some());
+        }
+        self.failures
+            .extend(map.failed_nodes().map(|it| (it, map.epoch())));
+    }
+
+    /// Records that the shard begins to route, and returns whether it has noticed an absence since the last time.
+    pub(super) fn take_noticed(&mut self) -> bool {
+        core::mem::take(&mut self.is_noticed)
+    }
+}
+
+impl Cluster {
+    /// Until when a client's message must wait after a pause of this shard, if it may have been sent as early as `earliest`.
+    #[inline]
+    pub(crate) fn hold_after_pause(
+        &self,
+        earliest: Instant,
+        is_retained: bool,
+        now: Instant,
+    ) -> Option<Instant> {
+        self.replicated
+            .as_ref()?
+            .absence
+            .hold_until(earliest, is_retained, now)
+    }
+
+    /// Records a connection whose PUBLISH waits for that.
+    pub(crate) fn note_held(&mut self, key: ConnectionKey) {
+        self.replication().absence.held.insert(key);
+    }
+
+    /// Whether this shard is cut off, or has just been paused or cut off. Clients may be elsewhere without its knowledge.
+    pub(crate) fn is_recovering(&self, now: Instant) -> bool {
+        let state = self.replicated.as_ref();
+        state.is_some_and(|it| it.absence.is_recovering(now))
+    }
+
+    /// Whether a node sent a transmission before it was last marked as failed. It will send it again unless it is void.
+    pub(in crate::engine::cluster) fn is_fenced(&self, from: Peer, tag: DeliveryTag) -> bool {
+        let Some(failures) = self.replicated.as_ref().map(|it| &it.absence.failures) else {
+            return false;
+        };
+        !failures.is_empty()
+            && tag.transmission.is_some()
+            && self
+                .members
+                .node(from)
+                .and_then(|it| failures.get(&it))
+                .copied()
+                > tag.epochs.last()
+    }
+}
+
+impl Engine {
+    /// Handles a pause of this shard. Clients have left it during a long one, and it is about to read what they sent before.
+    pub(crate) fn handle_pause(&mut self, length: Duration, now: Instant) {
+        let Some(state) = &mut self.cluster.replicated else {
+            return;
+        };
+        if state.absence.handle_pause(length, now) {
+            state.note_absence(now);
+        }
+        self.clients
+            .set_holding_input(state.absence.is_holding(now));
+    }
+
+    /// Closes the held connections once this node knows that it has been failed, and ends the hold when its time is over.
+    pub(super) fn tick_hold(&mut self, now: Instant, out: &mut Outputs) {
+        if !self.clients.cluster.is_holding_input() {
+            return;
+        }
+        let state = self.cluster.replication();
+        let map = state.store.map();
+        let is_failed =
+            state.is_excluded || map.is_some_and(|it| !it.is_live(state.settings.member));
+        let is_holding = state.absence.is_holding(now);
+        self.clients.set_holding_input(is_holding);
+        if is_failed || !is_holding {
+            let mut held = core::mem::take(&mut state.absence.held);
+            held.retain(|key| is_failed && self.clients.is_parked_for_cluster(*key));
+            self.close_publishers(held, now, out);
+        }
+    }
+
+    /// Drops the publishes that this shard has not acknowledged during its absence. Returns the connections that have sent
+    /// one, or have one parked.
+    pub(super) fn void_unacknowledged(&mut self) -> Vec<ConnectionKey> {
+        let (state, clients) = (self.cluster.replication(), &self.clients);
+        let parked = state.absence.held.iter().chain(clients.store.parked());
+        let mut publishers = state.producer.take_unacknowledged();
+        publishers.extend(parked.filter(|it| clients.is_parked_for_cluster(**it)));
+        // What they publish from now on is new.
+        state.absence.holds_all_until = Instant::ZERO;
+        publishers
+    }
+
+    pub(super) fn close_publishers(
+        &mut self,
+        keys: impl IntoIterator<Item = ConnectionKey>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        for key in keys {
+            if self.clients.is_connected(key) {
+                self.disconnect(key, ReasonCode::UseAnotherServer, now, out);
+            }
+        }
+    }
+}
+
+impl Clients {
+    /// Whether a packet of the connection waits for the end of a hold, or for a leader to store it.
+    fn is_parked_for_cluster(&self, key: ConnectionKey) -> bool {
+        let wait = self.pending(key).and_then(|it| it.waiting);
+        matches!(wait, Some(Wait::Recovery(_) | Wait::Store))
+    }
+}

@@ -1,0 +1,104 @@
+//! A node that returns after the others have gone on without it.
+
+use std::time::Duration;
+
+use wire_message::Qos;
+
+use super::nodes::Nodes;
+use super::partitions::member;
+use crate::engine_stored::harness::Client;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// The node that is absent.
+const AWAY: usize = 2;
+
+fn cluster() -> Nodes {
+    let mut nodes = Nodes::new(&[1, 2, 2]);
+    nodes.partitions.raise_level();
+    nodes.settle();
+    nodes
+}
+
+fn rejoin(nodes: &mut Nodes) {
+    nodes.isolate(AWAY, false);
+    nodes.partitions.register(member(AWAY, 1));
+    nodes.advance(10 * SECOND);
+}
+
+fn is_acknowledged(nodes: &mut Nodes, node: usize, client: Client) -> bool {
+    let packets = nodes.brokers[node].take(client);
+    packets.iter().any(|it| it.starts_with("Puback"))
+}
+
+/// The controller gives up its connection, repeats `open` through another node, sends `close`, and leaves.
+fn repeat_elsewhere(nodes: &mut Nodes, id: &str) {
+    let (again, _) = nodes.connect_clean(1, id);
+    for payload in ["open", "close"] {
+        nodes.brokers[1].publish(again, "valve", payload, Qos::AtLeastOnce);
+        nodes.advance(SECOND);
+        assert!(is_acknowledged(nodes, 1, again));
+    }
+    nodes.brokers[1].drop_connection(again);
+}
+
+#[test]
+fn a_node_that_was_cut_off_delivers_nothing_that_it_has_not_acknowledged() {
+    // Before the failure the message is on the link, and after it parked.
+    for is_sent_before_failure in [true, false] {
+        let mut nodes = cluster();
+        let (valve, _) = nodes.resume(0, &nodes.led_by(0, "valve"));
+        nodes.subscribe(0, valve, "valve", Qos::AtLeastOnce);
+        let (old, _) = nodes.connect_clean(AWAY, "controller");
+        let (idle, _) = nodes.connect_clean(AWAY, "idle");
+        nodes.isolate(AWAY, true);
+        if !is_sent_before_failure {
+            nodes.fail(AWAY);
+        }
+        nodes.brokers[AWAY].publish(old, "valve", "open", Qos::AtLeastOnce);
+        if is_sent_before_failure {
+            nodes.fail(AWAY);
+        }
+        nodes.advance(SECOND);
+        repeat_elsewhere(&mut nodes, "controller");
+        rejoin(&mut nodes);
+        assert_eq!(nodes.brokers[0].payloads(valve), ["open", "close"]);
+        assert!(!is_acknowledged(&mut nodes, AWAY, old) && nodes.brokers[AWAY].is_closed(old));
+        nodes.brokers[AWAY].publish(idle, "valve", "later", Qos::AtLeastOnce);
+        nodes.advance(SECOND);
+        assert!(is_acknowledged(&mut nodes, AWAY, idle));
+        assert_eq!(nodes.brokers[0].payloads(valve), ["later"]);
+    }
+}
+
+#[test]
+fn a_node_that_was_paused_delivers_nothing_that_it_finds_in_its_sockets() {
+    let mut nodes = cluster();
+    let (valve, _) = nodes.connect_clean(0, "valve");
+    nodes.subscribe(0, valve, "valve", Qos::AtLeastOnce);
+    let (old, _) = nodes.connect_clean(AWAY, "controller");
+    nodes.advance(SECOND);
+    nodes.fail(AWAY);
+    nodes.advance(SECOND);
+    repeat_elsewhere(&mut nodes, "controller");
+    nodes.end_pause(AWAY);
+    for qos in [Qos::AtMostOnce, Qos::AtLeastOnce] {
+        nodes.brokers[AWAY].publish(old, "valve", "open", qos);
+    }
+    rejoin(&mut nodes);
+    assert_eq!(nodes.brokers[0].payloads(valve), ["open", "close"]);
+    assert!(!is_acknowledged(&mut nodes, AWAY, old) && nodes.brokers[AWAY].is_closed(old));
+}
+
+#[test]
+fn a_pause_without_a_failover_disconnects_nobody_and_loses_nothing() {
+    let mut nodes = cluster();
+    let (valve, _) = nodes.resume(0, &nodes.led_by(0, "valve"));
+    nodes.subscribe(0, valve, "valve", Qos::AtLeastOnce);
+    let (controller, _) = nodes.connect_clean(AWAY, "controller");
+    nodes.end_pause(AWAY);
+    nodes.brokers[AWAY].publish(controller, "valve", "open", Qos::AtLeastOnce);
+    nodes.advance(4 * SECOND);
+    assert!(is_acknowledged(&mut nodes, AWAY, controller));
+    assert_eq!(nodes.brokers[0].payloads(valve), ["open"]);
+}
