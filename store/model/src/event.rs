@@ -152,6 +152,8 @@ pub enum Answer {
         /// Size of their messages by [`Message::cost_bytes`](wire_message::Message::cost_bytes). A shared body
         /// counts proportionally.
         bytes: u64,
+        /// An estimate of the same with shared bodies in full.
+        whole_bytes: u64,
         /// Entries in flight.
         inflight: u64,
         /// Size of the entries in flight.

@@ -247,7 +247,7 @@ impl<'a, S: Source> Reader<'a, S> {
         };
         let (mut entries, mut bytes, mut qos0) = (0, 0, 0);
         let (mut inflight, mut inflight_bytes) = (0, 0);
-        let mut groups = BTreeMap::new();
+        let (mut groups, mut shared) = (BTreeMap::new(), SharedEntries::default());
         let prefix = session.0.to_be_bytes();
         let from = Bound::Unbounded;
         self.source
@@ -259,6 +259,9 @@ impl<'a, S: Source> Reader<'a, S> {
                     is_sent |= entry.packet_id.is_some();
                     qos0 += u64::from(entry.qos == Qos::AtMostOnce);
                     count_for_group(&mut groups, &entry, is_sent);
+                    if entry.body.is_none() && !is_sent {
+                        shared.add(key, size);
+                    }
                 }
                 if is_sent {
                     inflight += 1;
@@ -272,11 +275,23 @@ impl<'a, S: Source> Reader<'a, S> {
         Ok(Answer::Measured {
             entries,
             bytes,
+            whole_bytes: bytes - shared.bytes + self.whole_bytes(&shared)?,
             inflight,
             inflight_bytes,
             qos0,
             groups: groups.into_values().collect(),
         })
+    }
+
+    /// Estimates the full size of shared messages from the median of a few, because each takes a read.
+    fn whole_bytes(&mut self, shared: &SharedEntries) -> Result<u64, S::Error> {
+        let mut sizes = Vec::new();
+        for number in &shared.samples {
+            sizes.extend(self.shared_body(*number)?.map(|it| it.cost_bytes() as u64));
+        }
+        sizes.sort_unstable();
+        let median = sizes.get(sizes.len().saturating_sub(1) / 2);
+        Ok(shared.bytes.max(shared.count * median.unwrap_or(&0)))
     }
 
     /// The size of an entry's message, or its share of a shared body.
@@ -285,6 +300,27 @@ impl<'a, S: Source> Reader<'a, S> {
         own.map_or(entry.share_bytes.into(), |body| {
             body.message(self.clock).cost_bytes() as u64
         })
+    }
+}
+
+/// The entries of a queue whose messages are shared with other queues.
+#[derive(Default)]
+struct SharedEntries {
+    count: u64,
+    /// Their shares of the messages' sizes.
+    bytes: u64,
+    /// The 1st, 4th, 16th and so on, so at most 16.
+    samples: Vec<Number>,
+}
+
+impl SharedEntries {
+    fn add(&mut self, key: &[u8], share_bytes: u64) {
+        self.count += 1;
+        self.bytes += share_bytes;
+        if self.count == 1 << (2 * self.samples.len()) {
+            let body = EntryKey::decode(key).map(|it| it.number.body_for(it.session));
+            self.samples.extend(body);
+        }
     }
 }
 

@@ -23,6 +23,8 @@ pub(crate) struct StoredState {
     inflight: u16,
     /// The full message size of `entries`, regardless of sharing.
     pub(crate) bytes: u64,
+    /// The binary logarithm of the average message size in a recovered queue, whose `bytes` has only its shares.
+    recovered_average: u8,
     /// The disk usage of queued and in-flight entries, with shared messages prorated.
     waiting_bytes: u64,
     /// QoS 2 messages of the client that shards have stored.
@@ -99,6 +101,16 @@ impl StoredState {
     /// Sets the in-flight count, which the packet ID space bounds.
     pub(crate) fn set_inflight(&mut self, count: u64) {
         self.inflight = u16::try_from(count).unwrap_or(u16::MAX);
+    }
+
+    pub(crate) fn set_recovered_average(&mut self, bytes: u64) {
+        self.recovered_average = u8::try_from(bytes.max(1).ilog2()).unwrap_or_default();
+    }
+
+    /// The queue's size with shared messages in full. For a recovered queue it is an estimate, which no limit may rely on.
+    pub(crate) fn whole_bytes(&self) -> u64 {
+        let estimate = self.entries().saturating_mul(1 << self.recovered_average);
+        self.bytes.max(self.waiting_bytes).max(estimate)
     }
 
     /// The disk usage of the entries.

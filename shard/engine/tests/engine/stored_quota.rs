@@ -274,8 +274,9 @@ fn a_hundred_forgotten_sessions_cost_a_device_nothing() {
             send_large(&mut broker, publisher, "valve", 1);
             send_large(&mut broker, publisher, "readings", 1);
         }
-        assert!(broker.waiting_bytes() <= 400_000);
+        let bytes = broker.waiting_bytes();
         assert_eq!(received(&mut broker, "valve"), 30);
+        assert!(bytes <= 400_000, "{overflow:?}: {bytes}");
     }
 }
 

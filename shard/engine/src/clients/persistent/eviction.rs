@@ -39,7 +39,7 @@ impl Session {
         let disk = self.disk.as_ref();
         QueueLength {
             tenant: quota.tenant_of(&self.client),
-            bytes: disk.map_or(0, |it| it.bytes.max(it.waiting_bytes())),
+            bytes: disk.map_or(0, |it| it.whole_bytes()),
         }
     }
 }

@@ -198,6 +198,7 @@ impl Clients {
         if !disk.more {
             disk.remove_entries(u64::MAX, self.store.account(tenant));
             disk.bytes = 0;
+            disk.set_recovered_average(0);
         }
         for delivery in deliveries {
             let bytes = delivery.message().cost_bytes() as u64;

@@ -159,7 +159,7 @@ impl Clients {
     pub(crate) fn measured(
         &mut self,
         key: SessionKey,
-        (entries, bytes): (u64, u64),
+        (entries, bytes, whole_bytes): (u64, u64, u64),
         (inflight, inflight_bytes): (u64, u64),
     ) {
         let all_bytes = ENTRY_BYTES * (entries + inflight) + bytes + inflight_bytes;
@@ -188,6 +188,7 @@ impl Clients {
         disk.set_inflight(inflight);
         disk.more |= all_bytes > 0;
         disk.bytes = disk.bytes.max(bytes);
+        disk.set_recovered_average(whole_bytes / entries.max(1));
         disk.set_waiting(
             all_bytes.max(disk.waiting_bytes()),
             self.store.account(tenant),

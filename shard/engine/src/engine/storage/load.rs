@@ -278,13 +278,15 @@ impl Engine {
                 Answer::Measured {
                     entries,
                     bytes,
+                    whole_bytes,
                     inflight,
                     inflight_bytes,
                     groups,
                     ..
                 },
             ) => {
-                let (waiting, inflight) = ((entries, bytes), (inflight, inflight_bytes));
+                let (waiting, inflight) =
+                    ((entries, bytes, whole_bytes), (inflight, inflight_bytes));
                 self.clients.measured(key, waiting, inflight);
                 self.backlog_handler().hold_recovered(key, &groups);
             }
