@@ -21,12 +21,12 @@ env:
 jobs:
   measure:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
     permissions:
       contents: read
     steps:
-      # v4.2.2
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683
+      # v7.0.1
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1
         with:
           persist-credentials: false
           # Also fetches the branch of the page.
@@ -47,8 +47,8 @@ jobs:
         run: |
           sudo prlimit --pid $$ --memlock=unlimited
           ./perf/benchmark.py "$RUNNER_TEMP/page" | sed 's/^/    /' | tee --append "$GITHUB_STEP_SUMMARY"
-      # v4.6.2
-      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02
+      # v7.0.0
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f
         if: always()
         with:
           name: page
@@ -67,8 +67,8 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      # v4.3.0
-      - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093
+      # v8.0.1
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c
         with:
           name: page
       - run: gh auth setup-git
@@ -104,8 +104,8 @@ jobs:
     env:
       SCENARIOS: ${{ inputs.scenarios || 'standard' }}
     steps:
-      # v4.2.2
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683
+      # v7.0.1
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
@@ -122,8 +122,8 @@ jobs:
         if: always()
       - run: sudo ./scripts/tune-host --revert
         if: always()
-      # v4.6.2
-      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02
+      # v7.0.0
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f
         if: always()
         with:
           name: comparison

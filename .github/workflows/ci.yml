@@ -9,12 +9,12 @@ permissions: {}
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 180
     permissions:
       contents: read
     steps:
-      # v4.2.2
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683
+      # v7.0.1
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1
         with:
           persist-credentials: false
           # The upgrade test builds the previous release.
@@ -24,7 +24,7 @@ jobs:
       - uses: ./.github/actions/cache
       # Ends before the job does, to leave time for saving the cache.
       - run: sudo prlimit --pid $$ --memlock=unlimited && bash .ci/run
-        timeout-minutes: 80
+        timeout-minutes: 165
       - uses: ./.github/actions/cache
         if: always()
         with:

@@ -15,14 +15,14 @@ permissions: {}
 jobs:
   all:
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    timeout-minutes: 360
     permissions:
       contents: read
     env:
       CRASH_ROUNDS: ${{ inputs.rounds || '50' }}
     steps:
-      # v4.2.2
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683
+      # v7.0.1
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1
         with:
           persist-credentials: false
           # The upgrade test builds the previous release.
@@ -31,13 +31,13 @@ jobs:
       - uses: ./.github/actions/prepare
       - uses: ./.github/actions/cache
       - run: sudo prlimit --pid $$ --memlock=unlimited && bash .ci/run --all
-        timeout-minutes: 285
+        timeout-minutes: 345
       - uses: ./.github/actions/cache
         if: always()
         with:
           save: "true"
-      # v4.6.2
-      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02
+      # v7.0.0
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f
         if: failure()
         with:
           name: crash

@@ -27,8 +27,8 @@ runs:
         !~/.cache/skein/tools/rocksdb/target
         PATHS
         END
-    # v4.2.3
-    - uses: actions/cache/restore@5a3ec84eff668545956fd18022155c47e93e2684
+    # v5.0.5
+    - uses: actions/cache/restore@27d5ce7f107fe9357f9df03efb73ab90386fccae
       if: inputs.save != 'true'
       with:
         path: ${{ steps.cache.outputs.paths }}
@@ -37,8 +37,8 @@ runs:
           ${{ steps.cache.outputs.key }}-
           ${{ steps.cache.outputs.prefix }}-
     # An entry is immutable, so what a failed run saves must not take the key of a complete build.
-    # v4.2.3
-    - uses: actions/cache/save@5a3ec84eff668545956fd18022155c47e93e2684
+    # v5.0.5
+    - uses: actions/cache/save@27d5ce7f107fe9357f9df03efb73ab90386fccae
       if: always() && inputs.save == 'true'
       with:
         path: ${{ steps.cache.outputs.paths }}
