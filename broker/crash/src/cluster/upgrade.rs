@@ -14,9 +14,6 @@ use super::{Cluster, ClusterSettings, FORM_TIMEOUT, in_folder};
 use crate::rng::Rng;
 use crate::timing;
 
-/// The highest feature level of this version.
-const NEW_LEVEL: u64 = 3;
-
 /// What happens to a node in one phase.
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -37,6 +34,9 @@ const STEPS: [(Step, usize); 8] = [
     (Step::Kill, 2),
 ];
 
+/// Without a new feature level, a node can go back even after all were upgraded.
+const LATE_ROLLBACK: (Step, usize) = (Step::RollBack, 2);
+
 /// Forms a cluster of [`ClusterSettings::binary`], and upgrades it to [`ClusterSettings::other`] one node at a time.
 ///
 /// # Errors
@@ -52,9 +52,11 @@ pub fn run_upgrade(
         let mut cluster = Cluster::form(settings, folder, &mut rng)?;
         let old_level = cluster.nodes[0].max_feature_level();
         let old_level = old_level.ok_or("the previous release does not report its level")?;
-        // Without a new level, a node can go back even after all were upgraded.
-        let late_rollback = (old_level == NEW_LEVEL).then_some((Step::RollBack, 2));
-        for (number, (step, node)) in STEPS.into_iter().chain(late_rollback).enumerate() {
+        let mut new_level = old_level;
+        for (number, (step, node)) in STEPS.into_iter().chain([LATE_ROLLBACK]).enumerate() {
+            if number == STEPS.len() && new_level > old_level {
+                break;
+            }
             let (kind, binary) = match step {
                 Step::Upgrade => (Kind::Restart, &settings.other),
                 Step::RollBack => (Kind::Restart, &settings.binary),
@@ -69,14 +71,19 @@ pub fn run_upgrade(
                 // The violations are reported even without it.
                 _ = fs::write(folder.join(format!("history{number}")), history);
             })?;
-            let level = check_level(&cluster, &settings.other, old_level)?;
+            if number == 0 {
+                let level = cluster.nodes[node].max_feature_level();
+                let level = level.filter(|level| *level >= old_level);
+                new_level = level.ok_or("this version reports no level, or a lower one")?;
+            }
+            let level = check_level(&cluster, &settings.other, old_level, new_level)?;
             report_progress(&format!("    {summary}; {level}"));
         }
         let errors: String = cluster.nodes.iter().map(Node::logged_errors).collect();
         if !errors.is_empty() {
             return Err(errors);
         }
-        if old_level < NEW_LEVEL {
+        if new_level > old_level {
             report_progress(
                 "  the previous release returns, with the node's data and then without",
             );
@@ -87,12 +94,17 @@ pub fn run_upgrade(
 }
 
 /// The level stays while any node is old, and is this version's when none is.
-fn check_level(cluster: &Cluster, new: &Path, old_level: u64) -> Result<String, String> {
+fn check_level(
+    cluster: &Cluster,
+    new: &Path,
+    old_level: u64,
+    new_level: u64,
+) -> Result<String, String> {
     let upgraded = || cluster.nodes.iter().filter(|node| node.binary == new);
     let level = Node::feature_level;
     if upgraded().count() == cluster.nodes.len() {
         wait_until("all nodes use the level of this version", || {
-            upgraded().all(|node| level(node) == Some(NEW_LEVEL))
+            upgraded().all(|node| level(node) == Some(new_level))
         })?;
     } else if upgraded().any(|node| level(node) != Some(old_level)) {
         return Err("the feature level has changed while a node is old".to_owned());
