@@ -108,10 +108,14 @@ class Server:
         return found
 
     def authenticator(self, tls=False, **more) -> dict:
-        return {"backend": self.kind, "database": self.place(tls) | more}
+        return {"backend": self.kind, "database": self.place(tls) | more} | self.timeout()
 
     def source(self, tls=False, **more) -> dict:
-        return {"type": self.kind, "database": self.place(tls) | more}
+        return {"type": self.kind, "database": self.place(tls) | more} | self.timeout()
+
+    def timeout(self) -> dict:
+        """A SCRAM login takes an unoptimised driver up to 0.2 s of CPU time, at a low priority. A saturated machine needs a long timeout for that."""
+        return {"questions": {"timeout": "8s"}} if self.kind in ("postgresql", "mongodb") else {}
 
 
 def quoted(text) -> str:

@@ -100,7 +100,7 @@ def test_the_api_takes_flat_keys_with_the_password_and_the_ca_inline(start, serv
     if "name" in place:
         place["database"] = place.pop("name")
     backend = server.authenticator()["backend"]
-    flat = place | {"backend": backend, "password": SECRET, "password_hash_algorithm": {"name": "auto"}}
+    flat = place | {"backend": backend, "password": SECRET, "request_timeout": "8s", "password_hash_algorithm": {"name": "auto"}}
     assert SECRET not in broker.ask("POST", "/api/v5/authentication", flat) + broker.get("/api/v5/configs")
     assert (code(broker, "alice"), code(broker, "alice", "wrong")) == (0, BAD_USER_NAME_OR_PASSWORD)
 
@@ -151,8 +151,8 @@ def test_no_name_is_more_than_a_name(start, server):
 
 
 SECURE = pytest.mark.parametrize("kind,tls", [("postgresql", True), ("mysql", True), ("redis", True), ("mongodb", True), ("ldap", True), ("ldap", "starttls")])
-# MongoDB's first TLS login takes a quarter of a second of CPU time at low priority. On a saturated machine, that exceeds the default timeout.
-LONG_TIMEOUT = {"questions": {"timeout": "8s"}}
+# MongoDB's driver repeats a failed handshake until the timeout.
+DEFAULT_TIMEOUT = {"questions": {}}
 
 
 @SECURE
@@ -164,8 +164,8 @@ def test_a_server_has_to_prove_who_it_is(start, running, kind, tls):
     # Nobody whom the machine trusts has certified it.
     del stranger["ldap" if kind == "ldap" else "database"]["cacertfile"]
     assert "localhost" in section.get("server", section.get("url"))
-    assert code(start({"authentication": [known | LONG_TIMEOUT]}), "alice") == 0
-    broker = start({"authentication": [stranger]})
+    assert code(start({"authentication": [known]}), "alice") == 0
+    broker = start({"authentication": [stranger | DEFAULT_TIMEOUT]})
     # Its circuit breaker opens if it runs for long enough.
     broker.expect_log("A backend does not answer")
     assert code(broker, "alice") == SERVER_UNAVAILABLE
@@ -182,8 +182,8 @@ def strict(kind):
 @SECURE
 def test_a_server_can_want_to_know_who_asks(strict, start, tls):
     own = {name: str(transports.certificates() / file) for name, file in (("certfile", "client.pem"), ("keyfile", "client.key"))}
-    assert code(start({"authentication": [strict.authenticator(tls, **own) | LONG_TIMEOUT]}), "alice") == 0
-    without_certificate = start({"authentication": [strict.authenticator(tls)]})
+    assert code(start({"authentication": [strict.authenticator(tls, **own)]}), "alice") == 0
+    without_certificate = start({"authentication": [strict.authenticator(tls) | DEFAULT_TIMEOUT]})
     # Its circuit breaker opens if it runs for long enough.
     without_certificate.expect_log("A backend does not answer")
     assert code(without_certificate, "alice") == SERVER_UNAVAILABLE
@@ -207,7 +207,7 @@ def test_one_that_goes_and_comes_back(start, server, tmp_path, at_most):
 
 
 def test_a_kept_connection_that_was_closed_costs_nobody_anything(start, server):
-    broker = start({"authentication": [server.authenticator() | {"questions": {"pool_size": 1}}]})
+    broker = start({"authentication": [server.authenticator() | {"questions": {"pool_size": 1, "timeout": "8s"}}]})
     assert code(broker, "alice") == 0
     server.stop()
     server.start()
@@ -296,7 +296,7 @@ def test_postgresql_column_types_never_skip_a_deny_rule(start, running, tmp_path
     (tmp_path / "acl").write_text("allow all publish #\n")
 
     def broker_with(column):
-        source = server.source(query=f"SELECT permission, action, topic, {column} AS ipaddr FROM typed_acl") | {"questions": {"no_answer": "ignore"}}
+        source = server.source(query=f"SELECT permission, action, topic, {column} AS ipaddr FROM typed_acl") | {"questions": {"no_answer": "ignore", "timeout": "8s"}}
         return start({"authentication": [server.authenticator()], "authorization.sources": [source, {"path": str(tmp_path / "acl")}]})
 
     for column in ("ipaddr", "network"):
@@ -323,7 +323,7 @@ def test_postgresql_keeps_no_prepared_statement(start, running):
     server = running("postgresql")
     server.execute("CREATE TABLE changing_user AS SELECT username, password_hash FROM mqtt_user")
     query = "SELECT username, password_hash FROM changing_user WHERE username = ${username} AND NOT EXISTS (SELECT FROM pg_prepared_statements)"
-    broker = start({"authentication": [server.authenticator(query=query) | {"questions": {"pool_size": 1}}]})
+    broker = start({"authentication": [server.authenticator(query=query) | {"questions": {"pool_size": 1, "timeout": "8s"}}]})
     assert code(broker, "alice") == 0
     server.execute("ALTER TABLE changing_user ALTER COLUMN password_hash TYPE varchar(200)")
     assert code(broker, "alice") == 0
@@ -404,7 +404,7 @@ def test_mongodb_uses_an_index_with_the_simple_collation(start, running):
 
 def test_mongodb_recovers_after_it_hung(start, running):
     server = running("mongodb")
-    broker = start({"authentication": [server.authenticator() | {"questions": {"pool_size": 1}}]})
+    broker = start({"authentication": [server.authenticator() | {"questions": {"pool_size": 1, "timeout": "5s"}}]})
     assert code(broker, "alice") == 0
     server.process.send_signal(signal.SIGSTOP)
     # Its threads run on until each has seen the signal.
