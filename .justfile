@@ -43,6 +43,10 @@ e2e:
     scripts/test end_to_end
     scripts/test --ci end_to_end
 
+# The variants of an area's tests that continuous integration leaves out
+area name:
+    scripts/test area {{ name }}
+
 # The broker with its defaults
 run *arguments:
     scripts/run {{ arguments }}

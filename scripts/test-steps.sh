@@ -1,5 +1,6 @@
 # The steps of scripts/test, one function each; to be sourced after environment.sh.
 # They read `tier`, the tier that is running, and `last_tier`, the one that was asked for: default, ci or all.
+# Both are `area` for the variants of the area `area`.
 # shellcheck shell=bash disable=SC2154
 
 # Selecting this package beside another gives the workspace's feature set, see scripts/features.
@@ -24,7 +25,7 @@ scripts() {
     local sources
     mapfile -t sources < <("$PYTHON" -m ruff check --no-cache --show-files | sed "s|^$ROOT/||" | grep -vE '(^|/)tests/')
     "$PYTHON" -m mypy --strict --cache-dir /dev/null "${sources[@]}"
-    pytest -p no:cacheprovider scripts/tests
+    parallel_pytest --disable-plugin-autoload -p xdist -p no:cacheprovider scripts/tests
 }
 
 # Builds a program of the workspace and runs it.
@@ -170,7 +171,8 @@ simulation() {
         [ "$last_tier" = default ] || package+=(-- --skip _part_)
         cargo_test "${package[@]}"
         ;;
-    ci) SIM_SEED_COUNT=200 filtered_test "${package[@]}" -- _part_ ;;
+    ci) SIM_SEED_COUNT=80 filtered_test "${package[@]}" -- _part_ ;;
+    area) SIM_SEED_COUNT=200 filtered_test "${package[@]}" -- _part_ ;;
     all)
         SIM_SEED_COUNT=1000 filtered_test "${package[@]}" -- _part_
         SIM_SEEDS=$TEST_SEED..$((TEST_SEED + 100)) filtered_test "${package[@]}" -- _part_
@@ -235,13 +237,14 @@ end_to_end() {
     ci)
         # Clusters use all cores. Beside them, other brokers would miss their own default timeouts.
         parallel_pytest -m 'extended and not (cluster or serial)' "$E2E"
-        parallel_pytest -m 'extended and cluster and not serial' "$E2E"
+        pytest --numprocesses "$(nproc)" --dist loadgroup -m 'extended and cluster and not serial' "$E2E"
         pytest -m 'extended and serial' "$E2E"
         # QUIC against aioquic, and the load generator's logs read by the reference HdrHistogram library.
         cargo build --locked --workspace --example quic_echo
         QUIC_ECHO_BIN=$CARGO_TARGET_DIR/debug/examples/quic_echo \
             pytest -p no:cacheprovider --timeout 240 shard/quic/tests loadgen/report/tests
         ;;
+    area) pytest --numprocesses "$(nproc)" --dist loadgroup -m "variant and $area" "$E2E" ;;
     all)
         ignored_tests "package(loadgen-cli) and test(/^real_broker::/) and not $TIMING_TESTS"
         parallel_pytest -m 'not (timing or packages or serial)' "$E2E"
@@ -281,11 +284,21 @@ release() {
     SKEIN_RELEASE=$folder with_arm64_emulation "$PYTHON" -m pytest --durations 10 "$E2E/test_release.py"
 }
 
+# The browser tests of a tier, as FILE:LINE. --ci has the first of each file, and those that check "every" item of a kind.
+browser_tests() {
+    awk -v tier="$1" '
+        FNR == 1 { count = 0 }
+        /^ *test\(/ && (count++ == 0 || /test\("every /) == (tier == "ci") { print FILENAME ":" FNR }
+    ' browser/*.spec.ts
+}
+
 # The dashboard's pages in a browser.
 dashboard() {
     tier=default build_programs
     enter_dashboard_copy
-    npm run --silent browser
+    local tests=()
+    [[ $tier != @(ci|area) ]] || mapfile -t tests < <(browser_tests "$tier")
+    npm run --silent browser -- "${tests[@]}"
 }
 
 # `perf compare` works as a whole; its results are not judged.
@@ -308,9 +321,11 @@ cargo_install() {
 # Three brokers in network namespaces, with injected faults.
 cluster() {
     build_programs
-    local rounds=1
-    [ "$tier" != all ] || rounds=5
-    scripts/test-cluster --rounds "$rounds"
+    case $tier in
+    ci) scripts/test-cluster --operations 1 ;;
+    all) scripts/test-cluster --rounds 5 ;;
+    *) scripts/test-cluster ;;
+    esac
 }
 
 # Three nodes of the previous release are upgraded one at a time, under audited load.

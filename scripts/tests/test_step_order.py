@@ -14,7 +14,8 @@ CHECKS = [
 ]
 TESTS = [
     *(f"default:{step}" for step in ["unit", "simulation", "end_to_end"]),
-    *(f"ci:{step}" for step in ["simulation", "programs", "end_to_end", "dashboard", "crash", "cluster", "gates"]),
+    *(f"ci:{step}" for step in ["simulation", "programs", "end_to_end", "dashboard", "crash", "cluster"]),
+    *("ci:upgrade", "ci:gates"),
 ]
 # Only for a hang.
 TIMEOUT_S = 120
@@ -22,6 +23,7 @@ TIMEOUT_S = 120
 STAND_IN = """
 stand_in() {
     echo "ran $tier:$1"
+    [ -z "${SKEIN_LINT:-}" ] || echo "linted $1"
     [ "$1" != format ] || eval "${DURING_FORMAT:-}"
     [ "$tier:$1" != "${FAILING:-}" ]
     case $1 in
@@ -29,7 +31,6 @@ stand_in() {
     upgrade) echo 'test rolling ... ok' ;;
     esac
 }
-SECONDS=$((${MINUTES:-0} * 60))
 """
 
 
@@ -46,8 +47,8 @@ class Checkout:
         self.write("scripts/setup", '#!/bin/bash\n[ "$*" != "test --ci" ] || eval "${SERVER_SETUP:-}"\n')
         self.git("init", "--quiet")
         release = f"VERSION=old\nCOMMIT={self.commit()}"
-        script = (ROOT / "scripts/previous-release").read_text()
-        self.write("scripts/previous-release", re.sub(r"VERSION=.*\nCOMMIT=.*", release, script))
+        script = re.sub(r"VERSION=.*\nCOMMIT=.*", release, (ROOT / "scripts/previous-release").read_text())
+        self.write("scripts/previous-release", script.replace("\nflock ", '\neval "${PREVIOUS_BUILD:-}"; exit; flock '))
         self.commit()
 
     def write(self, name, text):
@@ -92,8 +93,8 @@ def test_the_default_tier_runs_no_linter(checkout):
     assert checkout.run("scripts/test") == (0, steps)
 
 
-def test_named_steps_run_alone_at_any_time(checkout):
-    assert checkout.run("scripts/test --ci lint upgrade", MINUTES="80") == (0, ["ci:lint", "ci:upgrade"])
+def test_named_steps_run_alone(checkout):
+    assert checkout.run("scripts/test --ci lint upgrade") == (0, ["ci:lint", "ci:upgrade"])
 
 
 @pytest.mark.parametrize(("tier", "check"), [*(("--ci", check) for check in CHECKS), ("--all", "ci:lint")])
@@ -103,7 +104,7 @@ def test_a_failed_check_stops_the_run(checkout, tier, check):
 
 @pytest.mark.parametrize("step", ["default:unit", "ci:upgrade"])
 def test_a_failed_test_fails_the_run_at_its_end(checkout, step):
-    assert checkout.run("scripts/test --ci", FAILING=step) == (1, [*CHECKS, *TESTS, "ci:upgrade"])
+    assert checkout.run("scripts/test --ci", FAILING=step) == (1, CHECKS + TESTS)
 
 
 def test_a_failed_download_is_reported_before_the_tests(checkout):
@@ -119,29 +120,44 @@ def test_a_failed_check_ends_the_downloads_beside_it(checkout):
     subprocess.run(["flock", checkout.root / "lock", "true"], check=True, timeout=TIMEOUT_S)
 
 
-@pytest.mark.parametrize(
-    ("minutes", "is_built", "fits"), [(58, False, True), (67, False, False), (67, True, True), (73, True, False)]
-)
-def test_the_upgrade_runs_if_it_fits(checkout, minutes, is_built, fits):
-    if is_built:
-        checkout.write(checkout.cache / "skein/tools/releases/old/skein", "")
-    assert checkout.run("scripts/test --ci", MINUTES=str(minutes)) == (0, CHECKS + TESTS + ["ci:upgrade"] * fits)
-    assert ("upgrade left out: it takes about" in checkout.output) != fits
+def test_only_the_checks_compile_with_the_linter(checkout):
+    assert checkout.run("scripts/test --ci") == (0, CHECKS + TESTS)
+    assert [f"ci:{step}" for step in re.findall(r"(?m)^linted (\S+)$", checkout.output)] == CHECKS
+
+
+def test_the_previous_release_and_then_the_gate_are_built_at_idle_priority(checkout):
+    checkout.write("target/debug/perf", '#!/bin/sh\necho "$* $(chrt --pid $$)" >>built\n')
+    assert checkout.run("scripts/test --ci", PREVIOUS_BUILD='echo "previous $(chrt --pid $$)" >>built')[0] == 0
+    built = re.findall(r"(?m)^(.*) pid .*: (SCHED_\w+)", (checkout.root / "built").read_text())
+    assert built == [("previous", "SCHED_IDLE"), ("gate --build", "SCHED_IDLE")]
 
 
 def test_the_upgrade_is_left_out_without_the_history(checkout):
     shutil.rmtree(checkout.root / ".git")
-    assert checkout.run("scripts/test --ci") == (0, CHECKS + TESTS)
+    assert checkout.run("scripts/test --ci") == (0, CHECKS + [step for step in TESTS if step != "ci:upgrade"])
     assert "upgrade left out: the previous release is not in" in checkout.output
 
 
-def test_the_last_tier_always_upgrades_once(checkout):
-    code, steps = checkout.run("scripts/test --all", MINUTES="200")
+def test_the_last_tier_repeats_every_step_that_has_variants(checkout):
+    code, steps = checkout.run("scripts/test --all")
     assert (code, steps[: len(CHECKS + TESTS)]) == (0, CHECKS + TESTS)
-    assert [step for step in steps if step.endswith("upgrade")] == ["all:upgrade"]
+    assert {f"all:{step}" for step in ["simulation", "end_to_end", "dashboard", "cluster", "upgrade"]} <= set(steps)
+
+
+def test_an_area_runs_its_steps_and_names_itself_after_a_failure(checkout):
+    steps = ["area:simulation", "area:end_to_end", "area:cluster"]
+    assert checkout.run("scripts/test area cluster") == (0, steps)
+    assert checkout.run("scripts/test area cluster", FAILING="area:end_to_end") == (1, steps)
+    assert "run again with: scripts/test area cluster;" in checkout.output
+
+
+@pytest.mark.parametrize("names", ["", "nowhere", "cluster storage"])
+def test_exactly_one_known_area_must_be_named(checkout, names):
+    assert checkout.run(f"scripts/test area {names}") == (1, [])
+    assert "name one area" in checkout.output
 
 
 def test_the_persistent_checkout_gets_the_previous_release(checkout):
     checkout.git("clone", "--depth", "1", checkout.root.as_uri(), checkout.cache / "skein/ci-checkout")
-    assert checkout.run(".ci/run") == (0, [*CHECKS, *TESTS, "ci:upgrade"])
+    assert checkout.run(".ci/run") == (0, CHECKS + TESTS)
     assert "ci-checkout" in checkout.output

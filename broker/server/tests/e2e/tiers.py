@@ -4,6 +4,7 @@ The lists hold prefixes of `file::test`.
 """
 
 from collections.abc import Callable, Generator
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -147,6 +148,188 @@ SLOW = (
     "test_streams_scale.py",
 )
 
+# Long tests whose feature or kind of fault has another test in CI. `mark_repeated_parameters` finds the other variants.
+VARIANTS = (
+    # In a cluster.
+    "test_access_filtering.py::test_filtering_holds_through_another_node",
+    "test_alarm_webhooks.py::test_a_node_without_a_majority",
+    "test_backup.py::test_an_archive_of_a_single_broker_restores_into_a_node",
+    "test_cluster.py::test_a_clean_start_elsewhere",
+    "test_cluster.py::test_a_client_that_wanders",
+    "test_cluster.py::test_a_node_dies_while_a_client_connects[proxy]",
+    "test_cluster.py::test_a_node_that_is_catching_up",
+    "test_cluster.py::test_a_node_that_reaches_no_seed",
+    "test_cluster.py::test_a_node_that_stood_still",
+    "test_cluster.py::test_one_connection_for_a_client",
+    "test_cluster.py::test_order_of_one_publisher",
+    "test_cluster.py::test_where_a_topic_is_wanted",
+    "test_cluster_access.py::test_a_node_that_is_set_back",
+    "test_cluster_access.py::test_a_node_that_joins",
+    "test_cluster_access.py::test_a_node_that_stood_still",
+    "test_cluster_access.py::test_a_user_of_one_node",
+    "test_cluster_access.py::test_everything_is_there",
+    "test_cluster_access.py::test_rules_of_one_node",
+    "test_cluster_access.py::test_the_last_change_holds",
+    "test_cluster_demo.py::test_any_node",
+    "test_cluster_devices.py::test_devices_are_shown",
+    "test_cluster_discovery.py::test_a_node_joins_another_one",
+    "test_cluster_discovery.py::test_a_restarted_node",
+    "test_cluster_discovery.py::test_how_long_nodes_take",
+    "test_cluster_discovery.py::test_seeds_and_the_weight",
+    "test_cluster_fleet.py::test_a_small_fleet",
+    "test_cluster_joining.py::test_an_operator_opens_a_node",
+    "test_cluster_joining.py::test_an_operator_opens_joining_nodes",
+    "test_cluster_management.py::test_a_broker_that_joins_another",
+    "test_cluster_management.py::test_a_change_that_a_node_cannot_apply",
+    "test_cluster_management.py::test_a_client_is_found",
+    "test_cluster_management.py::test_a_node_can_have",
+    "test_cluster_management.py::test_a_node_that_is_away",
+    "test_cluster_management.py::test_a_rollback_revives_no_account_unless_asked_to[cluster]",
+    "test_cluster_management.py::test_a_rule_and_a_login",
+    "test_cluster_management.py::test_commands_about_one_node",
+    "test_cluster_management.py::test_values_from_before",
+    "test_cluster_members.py::test_a_node_that_leaves",
+    "test_cluster_members.py::test_a_removal_without_a_majority",
+    "test_cluster_operations.py::test_a_cluster_scales_down",
+    "test_cluster_operations.py::test_a_new_node_that_cannot_",
+    "test_cluster_operations.py::test_a_node_is_replaced",
+    "test_cluster_operations.py::test_a_rolling_restart",
+    "test_cluster_operations.py::test_a_rule_that_is_added",
+    "test_cluster_operations.py::test_proxied_clients",
+    "test_cluster_tls.py::test_a_bad_certificate_is_refused_until_it_is_replaced[strange",
+    "test_cluster_tls.py::test_a_node_without_certificates",
+    "test_cluster_tls.py::test_a_running_cluster_is_moved",
+    "test_containers.py::test_the_nodes_of_the_compose_file",
+    "test_containers.py::test_waiting_for_an_evacuation",
+    "test_edge.py::test_in_a_cluster",
+    "test_gateway_coap.py::test_across_a_cluster",
+    "test_gateway_lwm2m.py::test_across_a_cluster",
+    "test_gateway_mqtt_sn.py::test_across_a_cluster",
+    "test_gateway_stomp.py::test_messages_cross_a_cluster",
+    "test_inspection.py::test_inspection_spans_the_cluster",
+    "test_offline_sessions.py::test_imports_reach_their_leaders",
+    "test_random_use.py::test_one_seed[three_nodes]",
+    "test_refusals.py::test_any_node_finds",
+    "test_replication.py::test_a_lost_node_causes_wills",
+    "test_replication_buffers.py::test_a_backlog_outlives_its_node[stopped]",
+    "test_replication_buffers.py::test_a_full_share",
+    "test_replication_buffers.py::test_a_stopping_node",
+    "test_replication_buffers.py::test_an_evacuated_node",
+    "test_replication_buffers.py::test_dead_letters_outlive",
+    "test_replication_buffers.py::test_the_records_of_a_standalone",
+    "test_replication_import.py::test_a_repaired_or_restored_node",
+    "test_replication_import.py::test_a_standalone_broker",
+    "test_replication_import.py::test_archives_of_all_replicas",
+    "test_replication_import.py::test_the_directories_of_a_released_cluster_open_whole[0.1.0]",
+    "test_replication_messages.py::test_a_group_gets_qos2_once",
+    "test_replication_messages.py::test_a_new_leader_runs_the_rules",
+    "test_replication_messages.py::test_a_resumed_node",
+    "test_replication_messages.py::test_the_api_answers_a_publish",
+    "test_replication_partition_count.py::test_a_large_founder",
+    "test_replication_partition_count.py::test_a_node_with_more_shards",
+    "test_replication_qos2.py::test_the_outbox_reports",
+    "test_replication_recovery.py::test_a_node_with_another_partition_count",
+    "test_replication_recovery.py::test_a_running_node",
+    "test_replication_recovery.py::test_an_empty_node",
+    "test_replication_recovery.py::test_the_last_of_three",
+    "test_replication_recovery.py::test_two_sides",
+    "test_replication_recovery.py::test_why_names",
+    "test_resumption.py::test_in_a_cluster",
+    "test_secrets.py::test_pem_text_is_replicated",
+    "test_slow_devices.py::test_in_a_cluster",
+    "test_stored_formats.py::test_the_directories_of_a_killed_cluster_open_under_their_partition_map[0.3.0]",
+    "test_token_roles.py::test_roles_hold_through_every_node",
+    "test_workers.py::test_in_a_cluster",
+    # On one node.
+    "test_abuse.py::test_a_large_message_to_many",
+    "test_abuse.py::test_retained_to_one_who",
+    "test_access.py::test_a_client_that_is_not_checked_in_time",
+    "test_aiomqtt.py::test_50_clients",
+    "test_bridge_dead_letters.py::test_a_failing_client_holds_up",
+    "test_bridge_dead_letters.py::test_a_window_full_of_rejected",
+    "test_bridge_dead_letters.py::test_a_replay_leaves_room",
+    "test_bridge_dead_letters.py::test_a_message_that_keeps_failing",
+    "test_bridge_http.py::test_a_retried_request",
+    "test_bridge_http.py::test_a_connection_is_reused",
+    "test_bridge_kafka.py::test_a_missing_topic",
+    "test_bridge_kafka.py::test_tls_trusts_the_same",
+    "test_bridge_mqtt.py::test_properties_and_columns_cross",
+    "test_bridge_mqtt.py::test_a_wrong_password",
+    "test_bridge_mqtt.py::test_a_bridge_offers_its_alpn",
+    "test_bridge_redis.py::test_an_action_leaves_a_writable_master",
+    "test_bridge_redis.py::test_min_replicas_holds",
+    "test_bridge_redis.py::test_readonly_leads",
+    "test_databases.py::test_a_server_can_want_to_know",
+    "test_databases.py::test_a_kept_connection",
+    "test_databases.py::test_one_of_several_servers",
+    "test_databases.py::test_a_slow_hash_from_a_database",
+    "test_example.py::test_each_example_alone",
+    "test_example.py::test_the_examples_of_databases",
+    "test_fleet_login.py::test_an_old_guess",
+    "test_fleet_login.py::test_a_chain_computes_one_decoy",
+    "test_fleet_login.py::test_guesses_are_counted_before",
+    "test_keepalive.py::test_any_packet_counts",
+    "test_keepalive.py::test_sockets_are_read_after_a_pause",
+    "test_keepalive.py::test_deliveries_do_not_count",
+    "test_loadgen_parts.py::test_retained_messages_are_cleared",
+    "test_loadgen_parts.py::test_a_warning_names",
+    "test_loadgen_parts.py::test_the_parts_stay",
+    "test_loadgen_parts.py::test_all_parts_report",
+    "test_loadgen_parts.py::test_a_part_does_not_wait",
+    "test_managed.py::test_many_users_are_taken_over",
+    "test_managed.py::test_nobody_waits_for_passwords",
+    "test_memory_budget.py::test_large_patterns_load",
+    "test_memory_budget.py::test_a_reload_of_the_files",
+    "test_mobile_networks.py::test_a_broadcast_is_not_copied",
+    "test_mobile_networks.py::test_a_quic_bridge_is_quiet",
+    "test_queues.py::test_returning_sessions_share",
+    "test_queues.py::test_the_broker_sheds",
+    "test_queues.py::test_an_idle_broker_takes",
+    "test_quic.py::test_a_client_moves_in_the_middle",
+    "test_quic.py::test_a_client_that_does_not_read",
+    "test_quic_streams.py::test_many_messages_at_once",
+    "test_quic_streams.py::test_a_stream_that_is_not_read",
+    "test_redis_topologies.py::test_a_master_that_is_replaced",
+    "test_redis_topologies.py::test_a_server_that_is_not_ready",
+    "test_scale.py::test_16_mib_retained",
+    "test_scale.py::test_100000_retained",
+    "test_scale.py::test_fan_out_to_200",
+    "test_scale.py::test_a_subscriber_that_comes_back",
+    "test_scale.py::test_connect_and_vanish",
+    "test_shards.py::test_order_of_one_publisher",
+    "test_slow_devices.py::test_the_slow_devices_of_loadgen",
+    "test_slow_devices.py::test_a_download_is_completed",
+    "test_tls_devices.py::test_listed_devices_vouch_only_for_themselves_on_every",
+    "test_tls_devices.py::test_the_fragment_length_holds",
+)
+
+# A test does the same with each value of these, so their combinations need not all run in CI.
+DIMENSIONS = {"version", "protocol", "qos", "shards", "shard_count", "listeners", "listening", "timed"}
+
+# For `scripts/test area`: prefixes of file names, after `test_`. The first area that matches applies, or else `mqtt`.
+# A cluster test is also in the area `cluster`.
+AREAS = {
+    "access": """
+        access accounts backends databases devices fleet_login managed prefilled_forms published_keys
+        redis_topologies refusals rotation rules scram secrets security_api tenant token_roles
+    """,
+    "integration": """
+        bridge edge emqx_services exhook formats plugin rule_
+    """,
+    "management": """
+        alarm api changes config containers counters cutover demo emqx everyday example files first_day guide health
+        inspection journal live_settings loadgen migrate monitoring observability operating pages process reference
+        request reverse_proxy service terminal tutorial
+    """,
+    "storage": """
+        backup commit_interval discards disk offline_sessions persistence queues store streams
+    """,
+    "transports": """
+        browser gateway input io listeners mobile_networks quic resumption sm tls transports
+    """,
+    "cluster": "cluster replication",
+}
+
 PACKAGES = ("test_guest", "test_installed.py", "test_package", "test_release.py")
 
 # These bind a fixed port or print measurements.
@@ -233,8 +416,8 @@ CHANGING_CLUSTERS = (
     "test_streams_cluster.py",
 )
 
-# The first tier that matches applies.
-TIERS = {"packages": PACKAGES, "timing": TIMING, "slow": SLOW, "core": CORE, "extended": ("test_",)}
+# The first tier that matches applies. `extended` has the tests that remain.
+TIERS = {"packages": PACKAGES, "timing": TIMING, "slow": SLOW, "core": CORE, "variant": VARIANTS, "extended": ()}
 CLUSTERS = STABLE_CLUSTERS + CHANGING_CLUSTERS
 FOLDER = Path(__file__).parent
 HANG_DEADLINE_S = 60
@@ -259,6 +442,10 @@ def name_of(item: pytest.Item) -> str:
     return f"{item.path.name}::{item.name}"
 
 
+def function_of(item: pytest.Item) -> str:
+    return item.name.partition("[")[0]
+
+
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """With `-m core`, saves each worker the import of the files that have no such test."""
     if config.option.markexpr == "core" and collection_path.match("test_*.py"):
@@ -273,6 +460,11 @@ def pytest_collection_modifyitems(session: pytest.Session, items: list[pytest.It
         check_prefixes(session.config, items)
     for item in items:
         assign_tier(item)
+        assign_area(item)
+    mark_repeated_parameters(items)
+    for item in items:
+        if not tier_of(item):
+            item.add_marker("extended")
     yield
     assign_groups(items)
 
@@ -287,11 +479,16 @@ def check_prefixes(config: pytest.Config, items: list[pytest.Item]) -> None:
         raise pytest.UsageError(f"tiers.py: no test matches {', '.join(unmatched)}")
 
 
+def tier_of(item: pytest.Item) -> str | None:
+    return next(filter(item.get_closest_marker, TIERS), None)
+
+
 def assign_tier(item: pytest.Item) -> None:
     """A test that has a tier marker of its own keeps it."""
     name = name_of(item)
-    if not any(map(item.get_closest_marker, TIERS)):
-        item.add_marker(next(tier for tier, prefixes in TIERS.items() if name.startswith(prefixes)))
+    listed = [tier for tier, prefixes in TIERS.items() if name.startswith(prefixes)]
+    if listed and not tier_of(item):
+        item.add_marker(listed[0])
     if name.startswith(SERIAL):
         item.add_marker("serial")
     if name.startswith(CLUSTERS):
@@ -299,6 +496,34 @@ def assign_tier(item: pytest.Item) -> None:
     markers = {marker.name for marker in item.iter_markers()}
     if len(markers & TIERS.keys()) > 1 or {"core", "serial"} <= markers:
         raise pytest.UsageError(f"{name} has conflicting markers: {', '.join(sorted(markers))}")
+
+
+def assign_area(item: pytest.Item) -> None:
+    file = item.path.name.removeprefix("test_")
+    item.add_marker(next((area for area, files in AREAS.items() if file.startswith(tuple(files.split()))), "mqtt"))
+
+
+def mark_repeated_parameters(items: list[pytest.Item]) -> None:
+    """CI runs one case of each test, and every case with parameters that are new to its file. The rest are variants.
+
+    The last case of a test is preferred, which has the latest MQTT version and the highest QoS.
+    """
+    cases: dict[tuple[Path, str], list[pytest.Item]] = {}
+    for item in items:
+        cases.setdefault((item.path, function_of(item)), []).insert(0, item)
+    covered: set[tuple[Path, str]] = set()
+    # Cases of the core tier run anyway, so they count first.
+    for item in sorted(chain(*cases.values()), key=lambda item: tier_of(item) != "core"):
+        if tier_of(item) not in (None, "core") or item.get_closest_marker("serial"):
+            continue
+        parameters = item.callspec.params if hasattr(item, "callspec") else {}
+        traits = [function_of(item)]
+        traits += [repr(pair) for pair in parameters.items() if pair[0] in DIMENSIONS]
+        traits += [repr([pair for pair in parameters.items() if pair[0] not in DIMENSIONS])]
+        new = {(item.path, trait) for trait in traits} - covered
+        covered |= new
+        if not new and not tier_of(item):
+            item.add_marker("variant")
 
 
 def assign_groups(items: list[pytest.Item]) -> None:
