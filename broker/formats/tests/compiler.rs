@@ -92,9 +92,12 @@ fn a_deeply_nested_option_is_refused_also_at_the_start() {
 
 #[test]
 fn a_schema_that_takes_too_much_memory_is_refused_except_at_the_start() {
-    assert_eq!(refusal("protobuf", &long_names(8000, 0)), ENDED);
-    let schema = document("protobuf", &long_names(250, 0));
     let compiler = SchemaCompiler::with_arguments(WORKER);
+    // As a change, which gets more CPU time than a new schema: a slow machine must reach the memory limit first.
+    let huge = document("protobuf", &long_names(8000, 0));
+    let ended = compiler.registry([("s", &huge)], SchemaOrigin::Change);
+    assert_eq!(ended.unwrap_err().message, ENDED);
+    let schema = document("protobuf", &long_names(250, 0));
     let changed = compiler.registry([("s", &schema)], SchemaOrigin::Change);
     assert!(changed.unwrap_err().message.ends_with("64 MiB of memory"));
     compiler
