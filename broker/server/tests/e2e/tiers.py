@@ -324,7 +324,7 @@ AREAS = {
         request reverse_proxy service terminal tutorial
     """,
     "storage": """
-        backup commit_interval discards disk offline_sessions persistence queues store streams
+        backup commit_interval discards disk offline_sessions persistence queues sleeping_devices store streams
     """,
     "transports": """
         browser gateway input io listeners mobile_networks quic resumption sm tls transports
