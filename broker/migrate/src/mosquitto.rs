@@ -4,6 +4,7 @@ mod access;
 mod bridges;
 mod listeners;
 mod read;
+mod topics;
 
 use std::path::Path;
 

@@ -105,12 +105,12 @@ fn per_listener_settings_stay_with_their_listeners() {
 fn a_bridge_becomes_a_connector_with_rules() {
     let result = mosquitto(
         "connection to.cloud\naddress a:8883 b\nremote_username 7\nremote_password p w#\nbridge_cafile /ca
-         bridge_protocol_version mqttv50\ntopic # out 1 up/ site/\ntopic cmd in 2 \"\" site/ # note",
+         remote_clientid c\nbridge_protocol_version mqttv50\ntopic # out 1 up/ site/\ntopic cmd in 2 \"\" site/ # note",
     );
     result.assert_has(&json!({
         "connectors.mqtt.to_cloud": {"server": "a:8883", "username": "7", "password": "p w#", "proto_ver": "v5", "pool_size": 1,
-            "clean_start": false, "bridge_mode": false, "ssl": {"enable": true, "cacertfile": "/ca"}},
-        "sources.mqtt.to_cloud_in_2.parameters": {"topic": "site/cmd", "qos": 2},
+            "clientid": "c", "clean_start": false, "bridge_mode": false, "ssl": {"enable": true, "cacertfile": "/ca"}},
+        "sources.mqtt.to_cloud_in_2.parameters": {"topic": "site/cmd", "qos": 2, "no_local": true},
         "rule_engine.rules.to_cloud_out_1.actions": ["mqtt:to_cloud"],
     }));
     let sql = result
@@ -132,6 +132,77 @@ fn a_bridge_keeps_its_client_id_and_has_no_echo() {
             "sources.mqtt.c_in_1.parameters": {"topic": "#", "qos": 1, "no_local": true},
         }),
     );
+}
+
+#[test]
+fn a_bridge_has_the_default_client_id_of_mosquitto_and_drops_what_it_cannot_buffer() {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
+    mosquitto("connection to.hub\naddress a\ntopic x both 1").assert_has(&json!({
+        "connectors.mqtt.to_hub.clientid": format!("{}.to.hub", host.trim()),
+        "sources.mqtt.to_hub_in_1.parameters.no_local": true,
+        "actions.mqtt.to_hub.resource_opts.buffer_full": "drop_new",
+    }));
+}
+
+#[test]
+fn only_the_first_matching_line_with_a_prefix_forwards_a_message() {
+    let result = mosquitto(
+        "connection c\naddress a\ntopic a/# out\ntopic +/1 out 0 \"\" r/\ntopic b/2 out\ntopic a/2 out\ntopic a/2 in",
+    );
+    for (rule, end) in [
+        ("out_1", " AND NOT (topic =~ '+/1')"),
+        ("out_2", "clientid <> 'c_in_5'"),
+        ("out_3", "clientid <> 'c_in_5'"),
+        ("out_4", "'c_in_5' AND NOT (topic =~ 'a/#')"),
+        ("in_5", "c_in_5\""),
+    ] {
+        let sql = result.at(&format!("rule_engine.rules.c_{rule}.sql"));
+        assert!(sql.as_str().unwrap().ends_with(end), "{sql}");
+    }
+}
+
+#[test]
+fn an_option_before_the_first_listener_can_open_the_default_one() {
+    let own = "per_listener_settings true\npassword_file /p\n";
+    for (text, bind, note) in [
+        (own, "0.0.0.0:1883", "differs: password_file:"),
+        (own, "0.0.0.0:1883", "differs: allow_anonymous:"),
+        (
+            &format!("{own}allow_anonymous true"),
+            "127.0.0.1:1883",
+            "differs: listener:",
+        ),
+        (
+            "password_file /p",
+            "127.0.0.1:1883",
+            "differs: allow_anonymous:",
+        ),
+        ("max_connections 5", "127.0.0.1:1883", "differs: listener:"),
+        (
+            &format!("{own}listener 1"),
+            "0.0.0.0:1883",
+            "note: password_file:",
+        ),
+        (
+            "max_connections 5\nlistener 1",
+            "0.0.0.0:1883",
+            "note: max_connections:",
+        ),
+        (
+            "max_connections -1\nlistener 1",
+            "0.0.0.0:1",
+            "dropped: max_connections:",
+        ),
+        (
+            "max_connections 5\nlistener 1883 ::",
+            "[::]:1883",
+            "differs: listener 1883: it also serves IPv4",
+        ),
+    ] {
+        let result = mosquitto(text);
+        assert_eq!(result.at("listeners.tcp.default.bind"), bind, "{text}");
+        result.assert_notes(&[note]);
+    }
 }
 
 #[test]
@@ -249,7 +320,8 @@ fn a_notification_topic_becomes_a_will() {
 fn implicit_addresses_and_client_ids_are_noted() {
     mosquitto("global_max_connections -1\nlistener 1\nconnection c\naddress a").assert_notes(&[
         "differs: listener 1: it serves only IPv4",
-        "differs: connection c: its client ID",
+        "note: connection c: its `clientid`",
+        "differs: connection c: its state is not published",
     ]);
 }
 

@@ -129,6 +129,15 @@ fn acl(file: &str, listeners: &[&ListenerAuth], draft: &mut Draft) -> String {
     for warning in &translation.warnings {
         draft.differs(file, &warning.to_string());
     }
+    let has_user_name = translation.rules.contains("${username}");
+    if has_user_name && listeners.iter().any(is_unauthenticated) {
+        let how = "`%u` matches only authenticated user names, so it needs `password_file`";
+        draft.differs(file, how);
+    }
+    if has_user_name || translation.rules.contains("${clientid}") {
+        let how = "a `pattern` allows nothing for a client ID or user name that contains `/`";
+        draft.differs(file, how);
+    }
     let mut rules = translation.rules.lines();
     if listeners.iter().any(is_unauthenticated) && rules.any(|rule| rule.starts_with("deny user "))
     {

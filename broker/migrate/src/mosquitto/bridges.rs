@@ -1,9 +1,13 @@
 //! Mosquitto's bridges, as an MQTT connector with a rule for each topic and direction.
 
+use std::path::Path;
+
 use serde_json::{Value, json};
 
+use super::topics::{Direction, Topic, preferred};
 use crate::draft::Draft;
 use crate::emqx::integration::supports_no_local;
+use crate::emqx::syntax::read;
 use crate::section::{Fields, Section, flag, text};
 use crate::table::Action::{Drop, Lose, Off};
 use crate::table::{MISSING, Row, apply};
@@ -21,51 +25,8 @@ const BRIDGE: &[Row] = &[
     ("bridge_attempt_unsubscribe bridge_max_packet_size idle_timeout restart_timeout round_robin start_type threshold", MISSING),
 ];
 
-/// A line `topic pattern [direction [qos [local-prefix remote-prefix]]]`.
-struct Topic {
-    pattern: String,
-    is_in: bool,
-    is_out: bool,
-    qos: u8,
-    local: String,
-    remote: String,
-}
-
-impl Topic {
-    fn parse(line: &str) -> Option<Self> {
-        let mut words = line.split_whitespace().enumerate();
-        let words = words
-            .by_ref()
-            .take_while(|(at, word)| *at == 0 || !word.starts_with('#'));
-        let mut words = words.map(|(_, word)| if word == "\"\"" { "" } else { word });
-        let pattern = words.next()?.to_owned();
-        let (is_in, is_out) = match words.next().unwrap_or("out").to_lowercase().as_str() {
-            "in" => (true, false),
-            "out" => (false, true),
-            "both" => (true, true),
-            _ => return None,
-        };
-        let qos = words
-            .next()
-            .unwrap_or("0")
-            .parse()
-            .ok()
-            .filter(|qos| *qos <= 2)?;
-        let [local, remote] = [(); 2].map(|()| words.next().unwrap_or_default().to_owned());
-        // They become parts of SQL statements.
-        let is_plain = [&pattern, &local, &remote]
-            .iter()
-            .all(|it| !it.contains(['"', '\'']));
-        is_plain.then_some(Self {
-            pattern,
-            is_in,
-            is_out,
-            qos,
-            local,
-            remote,
-        })
-    }
-}
+/// Has what `gethostname` returns.
+const HOST_NAME_FILE: &str = "/proc/sys/kernel/hostname";
 
 /// An SQL expression for `topic` with one prefix in place of another.
 fn remapped(old: &str, new: &str) -> String {
@@ -89,12 +50,13 @@ pub(super) fn translate(mut bridge: Section, draft: &mut Draft) {
     }
     let mut connector = connector(&mut bridge, draft);
     if !connector.contains_key("clientid") {
-        let how = "its client ID is no longer `<host name>.<connection>`: set `clientid` if the remote broker relies on it";
-        draft.differs(&from, how);
+        let id = default_client_id(&written, &from, draft);
+        connector.insert("clientid".to_owned(), id.into());
     }
     connector.extend(will(&mut bridge, draft).map(|it| ("will".to_owned(), it)));
     let connector = Value::Object(connector);
     let has_no_local = supports_no_local(&connector);
+    let is_persistent = connector["clean_start"] == false;
     draft.set(&key, connector, &from);
     let retains = bridge.take_flag("bridge_outgoing_retain") != Some(false);
     let lines = bridge.take("topic").unwrap_or_default();
@@ -105,13 +67,11 @@ pub(super) fn translate(mut bridge: Section, draft: &mut Draft) {
             draft.error(&from, "expected `pattern [in|out|both [qos [local-prefix remote-prefix]]]`, without quotes");
             continue;
         };
-        if topic.is_in && topic.is_out && !has_no_local {
-            draft.differs(
-                &from,
-                "what is sent out comes back once, so local subscribers get it twice: see the source's `no_local`",
-            );
+        if topic.is_out && topic.qos == 2 && is_persistent {
+            let how = "without `cleansession true`, QoS 2 may be sent out as QoS 1";
+            draft.differs(&from, how);
         }
-        if topic.is_out && format!("{}{}", topic.local, topic.pattern).starts_with("$SYS") {
+        if topic.is_out && topic.filter(Direction::Out).starts_with("$SYS") {
             draft.differs(
                 &from,
                 "rules skip `$SYS/` unless `rule_engine.ignore_sys_message` is false",
@@ -121,6 +81,21 @@ pub(super) fn translate(mut bridge: Section, draft: &mut Draft) {
     }
     rules(&name, &topics, retains, has_no_local, draft);
     apply(BRIDGE, &bridge, "", draft);
+}
+
+/// Mosquitto's default. Skein's would be the same at all sites that have the same node name.
+fn default_client_id(connection: &str, from: &str, draft: &mut Draft) -> String {
+    let host = read(Path::new(HOST_NAME_FILE)).unwrap_or_else(|why| {
+        let why = format!("set `remote_clientid`, because {HOST_NAME_FILE} {why}");
+        draft.error(from, &why);
+        String::new()
+    });
+    let id = format!("{}.{connection}", host.trim());
+    let advice = format!(
+        "its `clientid` is `{id}`, from this machine's host name. Change it in a copy for another site"
+    );
+    draft.note(from, &advice);
+    id
 }
 
 fn connector(bridge: &mut Section, draft: &mut Draft) -> Fields {
@@ -192,13 +167,18 @@ fn will(bridge: &mut Section, draft: &mut Draft) -> Option<Value> {
     if flag(bridge.get("notifications")) == Some(false) {
         let names = "notification_topic notifications notifications_local_only";
         draft.drop_keys(bridge, names, "notifications are off");
+        return None;
     }
     if flag(bridge.get("notifications_local_only")) == Some(true) {
         return None;
     }
-    let topic = bridge.take_text("notification_topic")?;
     bridge.take("notifications");
     bridge.take("notifications_local_only");
+    let Some(topic) = bridge.take_text("notification_topic") else {
+        let how = "its state is not published below `$SYS/broker/connection/`: see the connector's `will`";
+        draft.differs(&bridge.name(), how);
+        return None;
+    };
     draft.differs(
         &bridge.key("notification_topic"),
         "only the remote broker gets the state",
@@ -241,69 +221,72 @@ fn rules(
     draft: &mut Draft,
 ) {
     let numbered = || (1..).zip(topics);
+    let lines: Vec<_> = topics.iter().map(|(_, topic)| topic).collect();
     let incoming = numbered().filter(|(_, (_, topic))| topic.is_in);
     // A republished message has its rule's ID as `clientid`. Sending it back would make a loop.
-    let others: Vec<_> = incoming
+    let is_local: Vec<_> = incoming
         .map(|(number, _)| format!("clientid <> '{name}_in_{number}'"))
         .collect();
-    let filter = if others.is_empty() {
-        String::new()
-    } else {
-        format!(" WHERE {}", others.join(" AND "))
-    };
     for (number, (from, topic)) in numbered() {
-        let Topic {
-            pattern,
-            qos,
-            local,
-            remote,
-            ..
-        } = topic;
+        let (qos, local, remote) = (topic.qos, &topic.local, &topic.remote);
+        let condition = |direction, tests: &[String]| {
+            where_clause(tests, &preferred(&lines, number - 1, direction))
+        };
         if topic.is_in {
             let id = format!("{name}_in_{number}");
-            let mut parameters = json!({"topic": format!("{remote}{pattern}"), "qos": qos});
-            if topic.is_out && has_no_local {
+            let filter = topic.filter(Direction::In);
+            let mut parameters = json!({"topic": filter, "qos": qos});
+            // Any line may send out what this one would bring back.
+            if has_no_local && lines.iter().any(|it| it.is_out) && !filter.starts_with("$share/") {
                 parameters["no_local"] = true.into();
             }
-            draft.set(
-                &format!("sources.mqtt.{id}"),
-                json!({"connector": name, "parameters": parameters}),
-                from,
-            );
-            let target = remapped(remote, local);
+            let source = json!({"connector": name, "parameters": parameters});
+            draft.set(&format!("sources.mqtt.{id}"), source, from);
             let sql = format!(
-                "SELECT {target} AS target, payload, qos, retain FROM \"$bridges/mqtt:{id}\""
+                "SELECT {} AS target, payload, qos, retain FROM \"$bridges/mqtt:{id}\"{}",
+                remapped(remote, local),
+                condition(Direction::In, &[])
             );
             let action = json!({"function": "republish", "args": {"topic": "${target}"}});
-            draft.set(
-                &format!("rule_engine.rules.{id}"),
-                json!({"sql": sql, "actions": [action]}),
-                from,
-            );
+            let rule = json!({"sql": sql, "actions": [action]});
+            draft.set(&format!("rule_engine.rules.{id}"), rule, from);
         }
         if topic.is_out {
-            let target = remapped(local, remote);
             let sql = format!(
-                "SELECT {target} AS target, payload, CASE WHEN qos > {qos} THEN {qos} ELSE qos END AS target_qos, \
-                 flags.retain AS retain FROM \"{local}{pattern}\"{filter}"
+                "SELECT {} AS target, payload, CASE WHEN qos > {qos} THEN {qos} ELSE qos END AS target_qos, \
+                 flags.retain AS retain FROM \"{}\"{}",
+                remapped(local, remote),
+                topic.filter(Direction::Out),
+                condition(Direction::Out, &is_local)
             );
             let rule = json!({"sql": sql, "actions": [format!("mqtt:{name}")]});
-            draft.set(
-                &format!("rule_engine.rules.{name}_out_{number}"),
-                rule,
-                from,
-            );
-            let retain: Value = if retains {
-                "${retain}".into()
-            } else {
-                false.into()
-            };
-            let parameters = json!({"topic": "${target}", "payload": "${payload}", "qos": "${target_qos}", "retain": retain});
-            draft.set(
-                &format!("actions.mqtt.{name}"),
-                json!({"connector": name, "parameters": parameters}),
-                from,
-            );
+            let key = format!("rule_engine.rules.{name}_out_{number}");
+            draft.set(&key, rule, from);
+            draft.set(&format!("actions.mqtt.{name}"), action(name, retains), from);
         }
     }
+}
+
+/// Requires all `tests`, and a topic that matches none of the `excluded` filters.
+fn where_clause(tests: &[String], excluded: &[String]) -> String {
+    let excluded = excluded.iter().map(|it| format!("NOT (topic =~ '{it}')"));
+    let all: Vec<_> = tests.iter().cloned().chain(excluded).collect();
+    if all.is_empty() {
+        return String::new();
+    }
+    format!(" WHERE {}", all.join(" AND "))
+}
+
+fn action(connector: &str, retains: bool) -> Value {
+    let retain: Value = if retains {
+        "${retain}".into()
+    } else {
+        false.into()
+    };
+    json!({
+        "connector": connector,
+        "parameters": {"topic": "${target}", "payload": "${payload}", "qos": "${target_qos}", "retain": retain},
+        // Mosquitto never refuses a local publisher because the remote broker is down.
+        "resource_opts": {"buffer_full": "drop_new"},
+    })
 }

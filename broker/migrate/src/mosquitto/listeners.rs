@@ -6,7 +6,7 @@ use super::read::Options;
 use crate::certificates::complete_chain;
 use crate::ciphers::{LEGACY_SUITES, TLS12_SUITES, TLS13_SUITES, note_legacy, supported};
 use crate::draft::Draft;
-use crate::section::Section;
+use crate::section::{Section, flag, text};
 use crate::table::Action::{Drop, KeepAs, Lose, Move, Off};
 use crate::table::{MISSING, Row, apply, unchanged, unlimited};
 
@@ -28,6 +28,21 @@ const SECURITY: &[Row] = &[
     ("auth_plugin plugin", Off("Mosquitto's plugins can't be translated: configure Skein's authentication backends, and remove this option")),
     ("allow_zero_length_clientid auto_id_prefix", Lose("Skein assigns an ID of its own form to a client without one")),
     ("auth_plugin_deny_special_chars", Drop("it is for plugins")),
+];
+
+const DEFAULT_PORT: &str = "1883";
+
+/// The options for which Mosquitto opens the default listener, unless they have one of [`OPENING_DEFAULTS`].
+const OPENING: &str = "allow_zero_length_clientid auth_plugin bind_interface cafile capath certfile ciphers \
+    ciphers_tls1.3 crlfile dhparamfile keyfile max_connections max_qos maximum_qos mount_point password_file plugin \
+    protocol psk_file psk_hint require_certificate socket_domain tls_engine tls_engine_kpass_sha1 tls_keyform \
+    use_identity_as_username use_subject_as_username use_username_as_clientid";
+
+#[rustfmt::skip]
+const OPENING_DEFAULTS: &[(&str, &str)] = &[
+    ("allow_zero_length_clientid", "true"), ("max_connections", "-1"), ("max_qos", "2"), ("maximum_qos", "2"),
+    ("protocol", "mqtt"), ("require_certificate", "false"), ("tls_keyform", "pem"), ("use_identity_as_username", "false"),
+    ("use_subject_as_username", "false"), ("use_username_as_clientid", "false"),
 ];
 
 /// The classes of an OpenSSL cipher list that include secure suites.
@@ -54,27 +69,57 @@ fn take_listeners(options: &mut Options, draft: &mut Draft) -> (Vec<Section>, bo
     let mut all = core::mem::take(&mut options.listeners);
     let mut default = core::mem::take(&mut options.default_listener);
     let is_named = default.has("port") || default.has("bind_address");
+    let is_opened = is_named || is_opened_by_option(&default, &all, draft);
     // Without a listener, Mosquitto serves only its own machine, and admits anonymous clients.
-    let is_local = !is_named && all.is_empty();
-    if is_named || is_local {
-        let port = default
-            .take_text("port")
-            .unwrap_or_else(|| "1883".to_owned());
-        let host = default.take_text("bind_address");
-        let host = if is_local {
-            Some("127.0.0.1".to_owned())
-        } else {
-            host
-        };
-        default.insert("listener", format!("{port} {}", host.unwrap_or_default()));
-        all.insert(0, default);
-    } else {
-        draft.drop_rest(
-            &default,
-            "it precedes the first `listener`, and so applies to none of them",
-        );
+    let is_local = !is_opened && all.is_empty();
+    if !is_opened && !is_local {
+        let why = "it precedes the first `listener`, and so applies to none of them";
+        draft.drop_rest(&default, why);
+        return (all, false);
     }
+    let mut host = default.take_text("bind_address");
+    if is_local {
+        let how = "there is none, so Skein binds only 127.0.0.1, and applies the listener options there. \
+            Mosquitto also binds ::1, or with such options all addresses up to version 2.0.11";
+        draft.differs("listener", how);
+        host = Some("127.0.0.1".to_owned());
+    }
+    let port = default.take_text("port");
+    let port = port.as_deref().unwrap_or(DEFAULT_PORT);
+    default.insert("listener", format!("{port} {}", host.unwrap_or_default()));
+    all.insert(0, default);
     (all, is_local)
+}
+
+/// Whether an option before the first `listener` opens the default listener on all addresses.
+fn is_opened_by_option(default: &Section, others: &[Section], draft: &mut Draft) -> bool {
+    let is_changed = |name: &&str| {
+        let value = text(default.get(name));
+        let unchanged = OPENING_DEFAULTS.contains(&(*name, value.as_str()));
+        default.has(name) && !unchanged
+    };
+    let Some(option) = OPENING.split_whitespace().find(is_changed) else {
+        return false;
+    };
+    if others.is_empty() {
+        // Versions of Mosquitto differ here, so the network is served only if it must log in.
+        let needs_login =
+            default.has("password_file") && flag(default.get("allow_anonymous")) != Some(true);
+        if needs_login {
+            let how = "without a `listener`, port 1883 is opened on all addresses, as by Mosquitto up to 2.0.11. \
+                Later versions serve only their own machine: for that, bind 127.0.0.1";
+            draft.differs("password_file", how);
+        }
+        return needs_login;
+    }
+    let has_port =
+        |it: &Section| text(it.get("listener")).split_whitespace().next() == Some(DEFAULT_PORT);
+    if others.iter().any(has_port) {
+        return false;
+    }
+    let why = "it precedes the first `listener`, and so opens port 1883 on all addresses, as in Mosquitto";
+    draft.note(option, why);
+    true
 }
 
 pub(super) fn translate(options: &mut Options, draft: &mut Draft) -> Vec<ListenerAuth> {
@@ -115,10 +160,17 @@ pub(super) fn translate(options: &mut Options, draft: &mut Draft) -> Vec<Listene
         security.take("psk_file");
         let password_file = security.take_text("password_file");
         let allows_anonymous = security.take_flag("allow_anonymous");
+        let is_implied = is_local && password_file.is_none();
+        // Mosquitto applies its default of `false` only to what a `listener` or a global option configures.
+        let is_exempt = is_local || listener.prefix.is_empty() && options.is_per_listener();
+        if allows_anonymous.is_none() && is_exempt && !is_implied {
+            let how = "it is not set, so Skein refuses anonymous clients, which Mosquitto admits on its default listener";
+            draft.differs("allow_anonymous", how);
+        }
         translated.push(ListenerAuth {
             id: format!("{kind}:{name}"),
             key,
-            allows_anonymous: allows_anonymous.unwrap_or(is_local && password_file.is_none()),
+            allows_anonymous: allows_anonymous.unwrap_or(is_implied),
             has_identity,
             password_file,
             acl_file: security.take_text("acl_file"),
@@ -163,7 +215,11 @@ fn bind(listener: &mut Section, draft: &mut Draft) -> String {
     let domain = listener.take_text("socket_domain");
     match (words.next().unwrap_or_default(), words.next()) {
         ("0", Some(socket)) => socket.to_owned(),
-        (port, None) if domain.as_deref() == Some("ipv6") => format!("[::]:{port}"),
+        (port, host) if host.map_or(domain.as_deref() == Some("ipv6"), |it| it == "::") => {
+            let how = "it also serves IPv4, unless `net.ipv6.bindv6only` is set: bind one address to prevent that";
+            draft.differs(&format!("listener {port}"), how);
+            format!("[::]:{port}")
+        }
         (port, None) => {
             if domain.is_none() {
                 let how = format!("it serves only IPv4: for IPv6 clients, bind `[::]:{port}`");

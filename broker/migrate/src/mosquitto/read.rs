@@ -80,6 +80,10 @@ impl Options {
         Ok(options)
     }
 
+    pub(super) fn is_per_listener(&self) -> bool {
+        flag(self.global.get("per_listener_settings")) == Some(true)
+    }
+
     /// Takes the security options of `listener`, or copies those of all.
     pub(super) fn security_of(&self, listener: &mut Section) -> Section {
         let mut security = self.security.clone();
@@ -151,8 +155,7 @@ impl Options {
             "connection" => self.bridges.push(Section::new(prefix, Fields::new())),
             _ => {}
         }
-        let is_per_listener = flag(self.global.get("per_listener_settings")) == Some(true);
-        let section = if is_among(SECURITY, name) && !is_per_listener {
+        let section = if is_among(SECURITY, name) && !self.is_per_listener() {
             &mut self.security
         } else if is_among(SECURITY, name) || is_among(LISTENER, name) {
             self.listeners

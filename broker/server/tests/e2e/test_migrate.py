@@ -193,6 +193,24 @@ def test_a_bridge_forwards_both_ways_without_a_loop(mosquitto, start, tmp_path):
         assert (message.topic, message.payload, message.flags & 1) == ("site/a", b"\xfe", 1)
 
 
+def test_a_dead_uplink_does_not_stop_local_clients(start, tmp_path):
+    port = free_port()
+    (tmp_path / "mosquitto.conf").write_text(
+        f"listener {port} {HOST}\nallow_anonymous true\nconnection up\naddress {HOST}:{free_port()}\ntopic # out 0\n"
+    )
+    small = "actions.mqtt.up.resource_opts.max_buffer_bytes = 1MB\n"
+    broker = start(text=migrated(tmp_path, "mosquitto", "mosquitto.conf") + small)
+    broker.expect_log("bridge_down")
+    with RawClient((HOST, port), wire.V311) as switch, RawClient((HOST, port), wire.V311) as lamp:
+        switch.connect("switch")
+        lamp.connect("lamp")
+        lamp.subscribe(("lamp", 1))
+        for _ in range(40):
+            switch.publish("lamp", bytes(100_000), qos=1)
+            assert len(lamp.message().payload) == 100_000
+    until(lambda: broker.counter("messages.discarded.buffer_full"), "the buffer has overflowed")
+
+
 def test_an_emqx_configuration_keeps_its_users_and_rules(start, tmp_path):
     port, etc = free_port(), tmp_path / "etc"
     etc.mkdir()
