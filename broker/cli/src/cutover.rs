@@ -10,6 +10,7 @@ mod report;
 mod retained;
 mod rules;
 mod sessions;
+mod version;
 
 use std::io::{self, Write};
 
@@ -111,6 +112,10 @@ impl Cutover {
         }
         drop(connection);
         if let Some(emqx) = &self.emqx {
+            version::check(emqx, report)?;
+            if !self.bridge.exists {
+                delayed::warn(emqx, report)?;
+            }
             rules::exclude(emqx, &self.bridge.client_ids(), update_rules, report)?;
             report.require_no_problem("the bridge is unchanged")?;
         }
@@ -131,7 +136,7 @@ impl Cutover {
         retained::compare(self, report)?;
         if let Some(emqx) = &self.emqx {
             sessions::compare(self, emqx, report)?;
-            report.count("delayed_messages", delayed::list(emqx)?.len());
+            delayed::check(emqx, report)?;
         }
         report.require_no_problem("the brokers differ")?;
         Ok("No differences.")
@@ -150,6 +155,9 @@ impl Cutover {
         self.compare_settings(report)?;
         if let Some(emqx) = &self.emqx {
             sessions::report_connected(self, emqx, report)?;
+            if !force {
+                delayed::check(emqx, report)?;
+            }
         }
         check(report)?;
         self.copy(report)?;
@@ -179,6 +187,9 @@ impl Cutover {
     }
 
     fn compare_settings(&self, report: &mut Report<'_>) -> Result<(), CliError> {
+        if let Some(emqx) = &self.emqx {
+            version::check(emqx, report)?;
+        }
         report.progress("Checking the bridge")?;
         self.bridge.check(self.emqx.as_ref(), report)?;
         let Some(emqx) = &self.emqx else {
@@ -215,6 +226,12 @@ fn text(value: &Value) -> &str {
 
 fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The items of a list that EMQX has returned for `path`. Anything else is not an empty list.
+fn emqx_items<'a>(value: &'a Value, path: &str) -> Result<&'a [Value], CliError> {
+    let refused = || CliError::Refused(format!("EMQX returns no list for {path}"));
+    value.as_array().map(Vec::as_slice).ok_or_else(refused)
 }
 
 fn unix_ms(time: &Value) -> Option<u64> {

@@ -25,6 +25,9 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 /// Largest answer of EMQX, in bytes. Larger: the command fails.
 const RESPONSE_BYTES_MAX: u64 = 64 << 20;
 
+/// Rows per request. Full: the next page is requested.
+const PAGE_ROWS: usize = 1000;
+
 /// The REST API of a running EMQX.
 pub(crate) struct Emqx {
     agent: Agent,
@@ -73,7 +76,17 @@ impl Emqx {
 
     /// All rows of a list, which the fields in `key` identify.
     pub(crate) fn list(&self, path: &str, key: &[&str]) -> Result<Vec<Value>, RequestError> {
-        emqx_rows(&mut |path, _| self.read(path), path, key)
+        self.list_in_pages(path, key, PAGE_ROWS)
+    }
+
+    /// Like [`Self::list`], with another page size.
+    pub(crate) fn list_in_pages(
+        &self,
+        path: &str,
+        key: &[&str],
+        page_rows: usize,
+    ) -> Result<Vec<Value>, RequestError> {
+        emqx_rows(&mut |path, _| self.read(path), path, key, page_rows)
     }
 
     /// Sends `GET`, or `PUT` if there is a body. The inner error is status 404.

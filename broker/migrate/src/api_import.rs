@@ -147,7 +147,7 @@ impl Import<'_, '_> {
     }
 
     fn rows(&mut self, path: &str, key: &[&str]) -> Result<Vec<Value>, RequestError> {
-        emqx_rows(self.emqx, path, key)
+        emqx_rows(self.emqx, path, key, PAGE_ROWS)
     }
 
     fn bans(&mut self) -> Result<(), RequestError> {

@@ -6,7 +6,7 @@ use std::thread::sleep;
 use serde_json::{Map, Value, json};
 
 use super::listener::{Listener, READER_ID};
-use super::{Report, items, text};
+use super::{Report, emqx_items, items, text};
 use crate::broker::{Broker, CliError, encoded};
 use crate::emqx::Emqx;
 
@@ -178,11 +178,11 @@ impl Bridge {
         let list = |name| emqx.read(&format!("{path}/{name}?payload=none&limit=10000"));
         let mut pending: Option<Vec<Value>> = None;
         wait(|| {
-            if !items(&list("mqueue_messages")?["data"]).is_empty() {
+            if !emqx_items(&list("mqueue_messages")?["data"], &path)?.is_empty() {
                 return Ok(false);
             }
             let inflight = list("inflight_messages")?;
-            let ids: Vec<_> = items(&inflight["data"])
+            let ids: Vec<_> = emqx_items(&inflight["data"], &path)?
                 .iter()
                 .map(|it| it["msgid"].clone())
                 .collect();

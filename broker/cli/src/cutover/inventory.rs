@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::{Report, items, rows, text};
+use super::{Report, emqx_items, items, rows, text};
 use crate::broker::{Broker, CliError};
 use crate::emqx::Emqx;
 
@@ -39,7 +39,9 @@ pub(super) fn compare(
 ) -> Result<(), CliError> {
     report.progress("Comparing users, bans, ACL rules and rules")?;
     for [what, path, field, command] in LISTS {
-        if emqx.find(&format!("{path}?page=1&limit=1"))?.is_none() {
+        // Only a built-in database may be absent.
+        let is_optional = path.contains("built_in_database");
+        if is_optional && emqx.find(&format!("{path}?page=1&limit=1"))?.is_none() {
             continue;
         }
         let mut theirs = emqx.list(path, &[field])?;
@@ -61,15 +63,15 @@ pub(super) fn compare(
             );
         }
     }
-    let theirs = enabled(&emqx.find("/sources")?.unwrap_or_default());
-    for id in theirs.intersection(&enabled(&skein.read("/api/v5/sources")?)) {
+    let theirs = enabled(emqx_items(&emqx.read("/sources")?, "/sources")?);
+    for id in theirs.intersection(&enabled(items(&skein.read("/api/v5/sources")?))) {
         report.problem("Sources that run in both brokers; disable them in EMQX", id);
     }
     Ok(())
 }
 
-fn enabled(sources: &Value) -> BTreeSet<String> {
-    let sources = items(sources).iter().filter(|it| it["enable"] != false);
+fn enabled(sources: &[Value]) -> BTreeSet<String> {
+    let sources = sources.iter().filter(|it| it["enable"] != false);
     sources
         .map(|it| format!("{}:{}", text(&it["type"]), text(&it["name"])))
         .collect()

@@ -24,9 +24,12 @@ const BATCH_BYTES: usize = 256 << 10;
 /// Retained messages of the old broker, which are held in memory. Full: the step fails.
 const MESSAGES_MAX: usize = 5_000_000;
 
+/// Rows per page of EMQX's list, the most that it allows. Full: the next page is requested.
+const PAGE_ROWS: usize = 10_000;
+
 type ByTopic<T> = BTreeMap<String, T>;
 
-/// A topic's message in each broker.
+/// A topic's message in each broker. The old one has no payload if it could not be read.
 struct Difference {
     old: Option<Value>,
     new: Option<Value>,
@@ -44,6 +47,7 @@ pub(super) fn copy(cutover: &Cutover, report: &mut Report<'_>) -> Result<(), Cli
         let (mut missing, mut count) = (Vec::new(), 0);
         for (topic, Difference { old, new }) in &found {
             let change = match (old, new) {
+                (Some(old), _) if old["payload"].is_null() => continue,
                 (Some(old), None) => old.clone(),
                 (Some(old), Some(new)) if is_outdated(cutover, topic, new)? => old.clone(),
                 // Its deletion crossed the bridge before the copy was stored. Only an API shows
@@ -81,6 +85,9 @@ fn report_lasting(
     }
     for (topic, Difference { old, new }) in differences(cutover, report)? {
         let description = match (&old, &new) {
+            (Some(old), _) if old["payload"].is_null() => {
+                "Retained messages that EMQX lists, but neither delivers nor returns, as its API does above 1 MB"
+            }
             (_, None) => "Retained messages that Skein lacks; `start` copies them",
             (None, _) => {
                 "Retained messages that only Skein has; publish them again, or use `skein retained delete`"
@@ -134,6 +141,7 @@ fn read_new(skein: &Broker) -> Result<ByTopic<Value>, CliError> {
 fn read_old(cutover: &Cutover, report: &mut Report<'_>) -> Result<ByTopic<Value>, CliError> {
     // EMQX's rate limit sends one batch a second.
     let pause = Duration::from_millis(if cutover.emqx.is_some() { 1200 } else { 200 });
+    let count_before = cutover.emqx.as_ref().map(count).transpose()?.flatten();
     let mut all = ByTopic::new();
     cutover.listener.read_retained(pause, |publish| {
         let message = from_packet(publish);
@@ -149,9 +157,27 @@ fn read_old(cutover: &Cutover, report: &mut Report<'_>) -> Result<ByTopic<Value>
         Ok(())
     })?;
     if let Some(emqx) = &cutover.emqx {
-        add_undelivered(emqx, &mut all, report)?;
+        // EMQX sorts all messages for each page, so it lists them only if some may be missing.
+        // With a single count, a message that is added or deleted meanwhile could hide a missing one.
+        let is_delivered = |count: Option<usize>| count.is_some_and(|it| it <= all.len());
+        if !(is_delivered(count_before) && is_delivered(count(emqx)?)) {
+            add_undelivered(emqx, &mut all, report)?;
+        }
     }
     Ok(all)
+}
+
+/// At least the number of EMQX's messages that match `#`, if EMQX counts them.
+fn count(emqx: &Emqx) -> Result<Option<usize>, CliError> {
+    let all = emqx.read(&format!("{PATH}?page=1&limit=1"))?["meta"]["count"].as_u64();
+    // EMQX retains a few of its own for each node.
+    let own = emqx.read(&format!(
+        "{PATH}?page=1&limit=1000&topic={}",
+        encoded("$SYS/#")
+    ))?;
+    let own = items(&own["data"]).iter();
+    let own = own.filter(|row| text(&row["topic"]).starts_with('$'));
+    Ok(all.and_then(|all| usize::try_from(all).ok()?.checked_sub(own.count())))
 }
 
 /// Fetches what EMQX lists but has not delivered, as when the subscriber's queue was full.
@@ -160,7 +186,7 @@ fn add_undelivered(
     all: &mut ByTopic<Value>,
     report: &mut Report<'_>,
 ) -> Result<(), CliError> {
-    let mut listed = emqx.list(PATH, &["topic"])?;
+    let mut listed = emqx.list_in_pages(PATH, &["topic"], PAGE_ROWS)?;
     listed.retain(|row| {
         !text(&row["topic"]).starts_with('$') && !all.contains_key(text(&row["topic"]))
     });
@@ -172,13 +198,9 @@ fn add_undelivered(
             ))?;
         }
         let topic = text(&row["topic"]);
-        match emqx.find(&message_path(topic))? {
-            Some(row) if row["payload"].is_string() => {
-                _ = all.insert(topic.to_owned(), message(&row));
-            }
-            Some(_) => report.problem("Retained messages that are too large for EMQX's API", topic),
-            None => {}
-        }
+        // One that was deleted meanwhile is absent from the next comparison.
+        let found = emqx.find(&message_path(topic))?;
+        all.insert(topic.to_owned(), message(found.as_ref().unwrap_or(row)));
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use std::thread;
 
 use serde_json::{Value, json};
 
-use super::{Cutover, Report, items, message, rows, text, unix_ms};
+use super::{Cutover, Report, emqx_items, items, message, rows, text, unix_ms};
 use crate::broker::{Broker, CliError, encoded, parse_response};
 use crate::emqx::Emqx;
 
@@ -54,6 +54,8 @@ pub(super) fn copy(
         });
         for (session, result) in batch.iter().zip(results) {
             match result {
+                // It has ended since it was listed.
+                Err(CliError::Refused(_)) if emqx.find(&client_path(session))?.is_none() => {}
                 Err(CliError::Refused(why)) => report.problem(
                     "Sessions that were not copied",
                     format!("{}: {why}", id(session)),
@@ -143,11 +145,10 @@ fn copy_one(
     client: &Value,
     earlier: Option<&Value>,
 ) -> Result<(), CliError> {
-    let path = format!("/clients/{}", encoded(id(client)));
-    let Some(subscriptions) = emqx.find(&format!("{path}/subscriptions"))? else {
-        return Ok(());
-    };
-    let subscriptions = items(&subscriptions)
+    let path = client_path(client);
+    let list = format!("{path}/subscriptions");
+    let subscriptions = emqx.read(&list)?;
+    let subscriptions = emqx_items(&subscriptions, &list)?
         .iter()
         .map(|it| pick(it, &["topic", "qos", "nl", "rap", "rh"]));
     if earlier.is_some_and(|it| !is_copy(it)) {
@@ -228,10 +229,10 @@ fn add_subscriptions(
 }
 
 /// The unacknowledged messages of a session, oldest first.
-fn queue(emqx: &Emqx, client_path: &str) -> Result<Vec<Value>, CliError> {
+fn queue(emqx: &Emqx, path: &str) -> Result<Vec<Value>, CliError> {
     // In this order, a message that moves from one list to the other is not missed.
-    let queued = messages(emqx, &format!("{client_path}/mqueue_messages"))?;
-    let mut all = messages(emqx, &format!("{client_path}/inflight_messages"))?;
+    let queued = messages(emqx, &format!("{path}/mqueue_messages"))?;
+    let mut all = messages(emqx, &format!("{path}/inflight_messages"))?;
     all.extend(queued);
     let mut seen = BTreeSet::new();
     all.retain(|it| it["qos"] != 0 && seen.insert(it["msgid"].to_string()));
@@ -242,18 +243,20 @@ fn messages(emqx: &Emqx, path: &str) -> Result<Vec<Value>, CliError> {
     // EMQX's position skips what `max_payload_bytes` cuts off, so that limit must not be reached.
     let path = format!("{path}?payload=base64&limit={PAGE_MESSAGES}&max_payload_bytes=1024MB");
     let (mut all, mut position) = (Vec::new(), String::new());
-    while let Some(page) = emqx.find(&format!("{path}{position}"))? {
-        if page["data"].as_array().is_some_and(Vec::is_empty) {
+    loop {
+        let page = emqx.read(&format!("{path}{position}"))?;
+        let rows = emqx_items(&page["data"], &path)?;
+        if rows.is_empty() {
             break;
         }
-        all.extend_from_slice(items(&page["data"]));
+        all.extend_from_slice(rows);
         let next = format!("&position={}", encoded(text(&page["meta"]["position"])));
         if next == position || all.len() > QUEUE_MAX {
             return Err(CliError::Refused(format!(
                 "EMQX repeats a page, or queues more than {QUEUE_MAX} messages"
             )));
         }
-        if items(&page["data"]).len() < PAGE_MESSAGES {
+        if rows.len() < PAGE_MESSAGES {
             break;
         }
         position = next;
@@ -277,6 +280,10 @@ fn by_id(clients: Vec<Value>) -> BTreeMap<String, Value> {
         .into_iter()
         .map(|it| (id(&it).to_owned(), it))
         .collect()
+}
+
+fn client_path(client: &Value) -> String {
+    format!("/clients/{}", encoded(id(client)))
 }
 
 fn id(row: &Value) -> &str {

@@ -5,17 +5,18 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::{Request, RequestError, unexpected};
-use crate::limits::{PAGE_ROWS, PASSES_MAX, ROWS_MAX};
+use crate::limits::{PASSES_MAX, ROWS_MAX};
 
 struct List<'a> {
     emqx: Request<'a>,
     path: &'a str,
     key: &'a [&'a str],
+    page_rows: usize,
     seen: BTreeSet<Vec<String>>,
     rows: Vec<Value>,
 }
 
-/// The rows of the list at `path`, each once. The fields in `key` identify a row.
+/// The rows of the list at `path`, each once, in pages of `page_rows`. The fields in `key` identify a row.
 ///
 /// EMQX pages by offset, so a row that leaves its place makes the next page skip another. A list of
 /// several pages is therefore read again, backwards and forwards, until no new row appears.
@@ -23,11 +24,17 @@ struct List<'a> {
 /// # Errors
 ///
 /// If a request fails, or the list changes too fast to be read completely.
-pub fn emqx_rows(emqx: Request<'_>, path: &str, key: &[&str]) -> Result<Vec<Value>, RequestError> {
+pub fn emqx_rows(
+    emqx: Request<'_>,
+    path: &str,
+    key: &[&str],
+    page_rows: usize,
+) -> Result<Vec<Value>, RequestError> {
     let mut list = List {
         emqx,
         path,
         key,
+        page_rows,
         seen: BTreeSet::new(),
         rows: Vec::new(),
     };
@@ -82,8 +89,8 @@ impl List<'_> {
 
     /// Keeps the new rows of a page. Returns the response and its number of rows.
     fn page(&mut self, number: usize) -> Result<(Value, usize), RequestError> {
-        let path = self.path;
-        let answer = (self.emqx)(&format!("{path}?page={number}&limit={PAGE_ROWS}"), None)?;
+        let (path, limit) = (self.path, self.page_rows);
+        let answer = (self.emqx)(&format!("{path}?page={number}&limit={limit}"), None)?;
         let page = answer["data"].as_array().ok_or_else(|| unexpected(path))?;
         for row in page {
             if self.seen.insert(

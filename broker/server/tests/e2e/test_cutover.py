@@ -120,8 +120,12 @@ def test_a_cluster_passes_each_message_once(start, tmp_path, idle, mosquitto):
 class Handler(test_emqx_import.Handler):
     def do_GET(self):
         url = urlsplit(self.path)
-        if url.path.endswith("_messages"):
-            query, key = parse_qs(url.query), tuple(unquote(url.path).split("/")[-2:])
+        query, key = parse_qs(url.query), tuple(unquote(url.path).split("/")[-2:])
+        if key == ("retainer", "messages"):
+            self.server.retained_pages.append(query)
+        if key in self.server.answers:
+            self.answer(*self.server.answers[key])
+        elif url.path.endswith("_messages"):
             first = int(query.get("position", [0])[0])
             end = first + int(query["limit"][0])
             self.answer(200, {"data": self.server.queues.get(key, [])[first:end], "meta": {"position": str(end)}})
@@ -137,10 +141,11 @@ class Handler(test_emqx_import.Handler):
 @pytest.fixture
 def emqx(broker, mosquitto):
     with test_emqx_import.Emqx() as server:
-        server.RequestHandlerClass, server.queues = Handler, {}
+        server.RequestHandlerClass, server.queues, server.answers, server.retained_pages = Handler, {}, {}, []
         server.bridge = "skein-cutover:" + ok(broker, "GET", "/nodes")[0]["node"]
-        lists = ["/clients", "/subscriptions", "/rules", "/mqtt/retainer/messages", "/mqtt/delayed/messages"]
+        lists = ["/clients", "/subscriptions", "/rules", "/banned", "/mqtt/retainer/messages", "/mqtt/delayed/messages"]
         server.paged, server.plain = {path: [] for path in lists}, {f"/clients/{server.bridge}": {}}
+        server.plain |= {"/sources": [], "/nodes": [{"node": "n", "node_status": "running", "version": "5.10.0"}]}
         api = server.url.replace("//", f"//{test_emqx_import.KEY}@")
         server.where = [f"mqtt://{HOST}:{mosquitto.port}", "--emqx-api", api]
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
@@ -231,6 +236,72 @@ def test_a_client_that_moved_back_keeps_its_new_subscriptions(broker, emqx):
     broker.client().publish_many([("new", b"new"), ("old", b"old")])
     assert sorted(broker.client("back", **PERSISTENT).payloads(2)) == [b"new", b"old"]
     assert [it["topic"] for it in ok(broker, "GET", "/clients/moved/subscriptions")] == ["old"]
+
+
+def test_an_emqx_before_5_6_is_refused_before_any_change(broker, emqx):
+    rules = emqx.paged["/rules"] = [{"id": "r", "sql": 'SELECT * FROM "t"'}]
+    emqx.plain["/nodes"].append(node := {"node": "old", "node_status": "running"})
+    for node["version"] in ("5.0.26-g1a2b3c", "5.5.1"):
+        errors = cutover(broker, "start", *emqx.where, "--update-rules", code=1)[1]
+        assert f"old runs EMQX {node['version']}" in errors and "5.6" in errors
+    assert rules[0]["sql"] == 'SELECT * FROM "t"' and ok(broker, "GET", "/connectors") == []
+    emqx.plain["/nodes"].append({"node": "down", "node_status": "stopped"})
+    node["version"] = "5.6.0"
+    assert "node down is stopped" in cutover(broker, "start", *emqx.where, "--update-rules")[1]
+    node["version"] = "5.5.1"
+    for step in (["verify"], ["finish", "--force"]):
+        assert "5.6" in cutover(broker, step[0], *emqx.where, *step[1:], code=1)[1]
+
+
+def test_a_withheld_delayed_message_is_named_before_any_is_copied(broker, emqx):
+    due = hours_from_now(1)
+    for name in ("small", "large", "hidden"):
+        row = message(name, name.encode()) | {"msgid": name, "node": "n", "expected_at": due}
+        emqx.paged["/mqtt/delayed/messages"].append(row)
+        emqx.plain[f"/mqtt/delayed/messages/n/{name}"] = row
+    emqx.plain["/mqtt/delayed/messages/n/large"]["payload"] = "PAYLOAD_TOO_LARGE"
+    del emqx.plain["/mqtt/delayed/messages/n/hidden"]
+    progress = cutover(broker, "start", *emqx.where)[1]
+    assert progress.index("2,048 bytes") < progress.index("Connecting the bridge")
+    withheld = [f"hidden at {due}", f"large at {due}"]
+    for step in ("verify", "finish"):
+        assert cutover(broker, step, *emqx.where, code=1)[0] == withheld
+    assert ok(broker, "GET", "/mqtt/delayed/messages")["data"] == []
+    assert cutover(broker, "finish", *emqx.where, "--force")[0] == withheld
+    assert [it["topic"] for it in ok(broker, "GET", "/mqtt/delayed/messages")["data"]] == ["small"]
+
+
+def test_an_unreadable_list_is_not_taken_for_an_empty_one(broker, emqx):
+    for name in ("ended", "garbled", "hidden", "unlisted"):
+        client = {"clientid": name, "disconnected_at": hours_from_now(-1), "expiry_interval": 7200}
+        emqx.paged["/clients"].append(client)
+        emqx.plain |= {f"/clients/{name}": client, f"/clients/{name}/subscriptions": []}
+    del emqx.plain["/clients/ended"], emqx.plain["/clients/unlisted/subscriptions"]
+    emqx.answers["garbled", "inflight_messages"] = 200, {}
+    for name in ("ended", "hidden"):
+        emqx.answers[name, "mqueue_messages"] = 404, {"code": "CLIENT_SHUTDOWN"}
+    problems = cutover(broker, "start", *emqx.where, code=1)[0]
+    assert [it.split(":")[0] for it in problems] == ["garbled", "hidden", "unlisted"]
+    assert ok(broker, "GET", "/clients")["data"] == []
+    del emqx.paged["/banned"]
+    assert "/banned" in cutover(broker, "verify", *emqx.where, code=1)[1]
+
+
+def test_retained_messages_are_listed_only_if_some_were_not_delivered(broker, mosquitto, emqx):
+    def listed():
+        return [it for it in emqx.retained_pages if it["limit"] != ["1"] and "topic" not in it]
+
+    mosquitto.client().publish_many([("a", b"1"), ("b", b"2")], retain=True)
+    rows = emqx.paged["/mqtt/retainer/messages"] = [{"topic": it} for it in ("$SYS/brokers", "a", "b")]
+    cutover(broker, "start", *emqx.where)
+    assert retained(broker) == {"a": b"1", "b": b"2"} and not listed()
+
+    rows += [{"topic": it} for it in ("hidden", "large", "undelivered")]
+    emqx.plain["/mqtt/retainer/message/large"] = {"topic": "large", "qos": 1}
+    emqx.plain["/mqtt/retainer/message/undelivered"] = message("undelivered", b"3")
+    assert cutover(broker, "start", *emqx.where, code=1)[0] == ["hidden", "large"]
+    assert retained(broker) == {"a": b"1", "b": b"2", "undelivered": b"3"}
+    assert {it["limit"][0] for it in listed()} == {"10000"}
 
 
 def test_an_archive_of_emqx_is_recognized(broker):
