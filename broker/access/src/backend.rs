@@ -140,10 +140,13 @@ impl BackendQuery {
             }
             // The answer is unusable or of the wrong kind.
             Some(
-                Answer::Keys(_) | Answer::ScramVerifier(..) | Answer::Rules(_) | Answer::Unusable,
+                Answer::Keys(_)
+                | Answer::ScramVerifier(..)
+                | Answer::Rules(_)
+                | Answer::Unusable(_),
             ) => Outcome::Deny(Refusal::UNAVAILABLE),
             None if self.on_timeout == OnTimeout::Deny => Outcome::Deny(Refusal::UNAVAILABLE),
-            Some(Answer::Ignore) => {
+            Some(Answer::ClientError(_) | Answer::Ignore) => {
                 // Take as long as for a wrong password, to prevent user enumeration by timing.
                 if self.template.compares_locally() {
                     decoy.defer(&self.account(auth), Password::decoy());
@@ -210,11 +213,11 @@ impl BackendQuery {
                 Answer::Deny
                 | Answer::Keys(_)
                 | Answer::ScramVerifier(..)
-                | Answer::Unusable
+                | Answer::Unusable(_)
                 | Answer::User(_),
             ) => Some(Effect::Deny),
             None if self.on_timeout == OnTimeout::Deny => Some(Effect::Deny),
-            Some(Answer::Ignore) | None => None,
+            Some(Answer::ClientError(_) | Answer::Ignore) | None => None,
         }
     }
 }

@@ -127,9 +127,9 @@ fn submit(backend: &Backend, request: Request) -> Receiver<(&'static str, Durati
             let answer = match answer {
                 Some(Answer::Allow(_)) => "allow",
                 Some(Answer::Deny) => "deny",
-                Some(Answer::Ignore) => "ignore",
+                Some(Answer::ClientError(_) | Answer::Ignore) => "ignore",
                 Some(Answer::Keys(_)) => "keys",
-                Some(Answer::Unusable) => "unusable",
+                Some(Answer::Unusable(_)) => "unusable",
                 Some(Answer::ScramVerifier(..)) => "verifier",
                 Some(Answer::Rules(_) | Answer::User(_)) | None => "none",
             };

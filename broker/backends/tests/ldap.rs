@@ -194,7 +194,7 @@ fn ask(backend: &Backend, username: &str, password: &str) -> String {
     match receiver.recv().unwrap() {
         None => "silent".to_owned(),
         Some(Answer::Allow(grant)) => format!("allow {}", grant.superuser),
-        Some(Answer::Unusable) => "unusable".to_owned(),
+        Some(Answer::Unusable(_)) => "unusable".to_owned(),
         Some(answer) => format!("{answer:?}").to_lowercase(),
     }
 }

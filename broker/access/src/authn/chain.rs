@@ -273,21 +273,31 @@ impl Chain {
                 Outcome::Ignore => progress.move_next(true),
             }
         }
-        progress.cause = if progress.has_backend_failure() {
-            Some("a backend has failed".into())
-        } else if !progress.token_causes.is_empty() {
-            None
-        } else if auth.password.is_none() {
-            Some(NO_PASSWORD.into())
-        } else if self.authenticators(auth).any(Authenticator::looks_up_users) {
-            Some(UNKNOWN_USER.into())
-        } else {
-            progress.lacks_token.then(|| NO_TOKEN.into())
-        };
+        progress.cause = self.undecided_cause(auth, progress);
         Step::Done(Err(Refusal {
             is_password_guess: !progress.has_backend_failure(),
             ..Refusal::UNKNOWN
         }))
+    }
+
+    /// Why no authenticator decided about a client.
+    fn undecided_cause(&self, auth: &AuthRequest<'_>, progress: &Progress) -> Option<Box<str>> {
+        let cause = if progress.has_backend_failure() {
+            Some("a backend has failed")
+        } else if !progress.token_causes.is_empty() {
+            None
+        } else if auth.password.is_none() {
+            Some(NO_PASSWORD)
+        } else if self.authenticators(auth).any(Authenticator::looks_up_users) {
+            Some(UNKNOWN_USER)
+        } else {
+            progress.lacks_token.then_some(NO_TOKEN)
+        };
+        match (cause, self.client_error_cause(progress)) {
+            (Some(cause), Some(status)) => Some(format!("{cause}; {status}").into()),
+            (None, Some(status)) => Some(status.into()),
+            (cause, None) => cause.map(Into::into),
+        }
     }
 
     /// The name of the current authenticator; `None` at the end of the chain.

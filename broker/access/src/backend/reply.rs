@@ -30,15 +30,17 @@ pub enum Answer {
     Deny,
     /// No decision: continue with the next authenticator or source.
     Ignore,
+    /// Like [`Self::Ignore`], for an HTTP response with this 4xx status.
+    ClientError(u16),
     /// The user's SCRAM verifier, and the grant if the exchange succeeds.
     ScramVerifier(Password, Grant),
     /// Keys for verifying tokens.
     Keys(Arc<KeySet>),
     /// The client's ACL rules.
     Rules(Arc<RuleSet>),
-    /// An invalid reply. The client's input may have caused it, so unlike a timeout it always
-    /// denies.
-    Unusable,
+    /// An invalid reply, and what is wrong with it. The client's input may have caused it, so
+    /// unlike a timeout it always denies.
+    Unusable(Box<str>),
     /// A user whose password the broker must still verify.
     User(StoredUser),
 }
@@ -66,8 +68,8 @@ pub fn read_answer(status: u16, body: &[u8]) -> Result<Option<Answer>, ReplyErro
         200 => Some(answer(&serde_json::from_slice(body).unwrap_or_default())?),
         204 => Some(Answer::Allow(Grant::default())),
         408 | 429 => None,
-        413 | 414 | 431 => Some(Answer::Unusable),
-        400..=499 => Some(Answer::Ignore),
+        413 | 414 | 431 => Some(Answer::Unusable(format!("status {status}").into())),
+        400..=499 => Some(Answer::ClientError(status)),
         _ => None,
     })
 }
@@ -180,8 +182,8 @@ mod tests {
             let found = match read_answer(status, body.as_bytes()).unwrap_or_default() {
                 Some(Answer::Allow(_)) => "allow",
                 Some(Answer::Deny) => "deny",
-                Some(Answer::Ignore) => "ignore",
-                Some(Answer::Unusable) => "unusable",
+                Some(Answer::ClientError(_) | Answer::Ignore) => "ignore",
+                Some(Answer::Unusable(_)) => "unusable",
                 Some(
                     Answer::Keys(_)
                     | Answer::ScramVerifier(..)

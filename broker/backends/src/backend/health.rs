@@ -31,6 +31,18 @@ impl BackendHealth {
     }
 }
 
+/// The cause of a request error, for a client's denial. It omits a server's own text, which may quote the password.
+pub(super) fn denial_cause(failure: &Failure) -> Box<str> {
+    let cause = match failure {
+        Failure::Reply(error) => error.to_string(),
+        Failure::Response(status) | Failure::Unavailable(status) => format!("status {status}"),
+        Failure::Refused(_) | Failure::Timeout | Failure::Transport(_) => {
+            "see `backend_unusable` in the log".to_owned()
+        }
+    };
+    cause[..cause.floor_char_boundary(MESSAGE_BYTES_MAX)].into()
+}
+
 impl Backend {
     /// The results of the latest contacts with the server.
     #[must_use]

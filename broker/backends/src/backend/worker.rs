@@ -113,7 +113,7 @@ impl Shared {
                 self.record_outcome(None);
                 locked(&self.health).request_error = Some(health::message(&failure));
                 self.warn_unusable(&failure);
-                Some(Answer::Unusable)
+                Some(Answer::Unusable(health::denial_cause(&failure)))
             }
             // The caller's deadline cut the timeout short, so this does not count against the server.
             Err(Failure::Timeout) if remaining < self.settings.timeout => None,

@@ -189,7 +189,7 @@ impl AccessChain {
             match self.policy.advance(client, request, &mut progress) {
                 AuthzStep::Ask(backend, query) => {
                     let answer = self.query(backend, query, deadline);
-                    has_failed = matches!(answer, None | Some(Answer::Unusable));
+                    has_failed = matches!(answer, None | Some(Answer::Unusable(_)));
                     progress.set_answer(answer);
                 }
                 AuthzStep::Done(permission) => break permission,

@@ -18,6 +18,10 @@ pub struct Progress {
     answer: Option<Option<Answer>>,
     /// Whether a backend failed to give a usable answer.
     has_backend_failure: bool,
+    /// What was wrong with a backend's answer, if it was unusable.
+    unusable: Option<Box<str>>,
+    /// The index of the last backend that answered with a 4xx status, and that status.
+    client_error: Option<(usize, u16)>,
     /// Whether the current authenticator has already requested a JWKS refresh.
     pub(crate) has_refreshed_keys: bool,
     /// The claims of the client's JWT, once its signature is verified.
@@ -42,7 +46,12 @@ impl Progress {
     #[expect(clippy::option_option, reason = "no request, failed, or answered")]
     pub(crate) fn take_answer(&mut self) -> Option<Option<Answer>> {
         let answer = self.answer.take();
-        self.has_backend_failure |= matches!(answer, Some(None | Some(Answer::Unusable)));
+        self.has_backend_failure |= matches!(answer, Some(None | Some(Answer::Unusable(_))));
+        if let Some(Some(Answer::Unusable(cause))) = &answer {
+            self.unusable = Some(cause.clone());
+        } else if let Some(Some(Answer::ClientError(status))) = &answer {
+            self.client_error = Some((self.position, *status));
+        }
         answer
     }
 
@@ -55,10 +64,16 @@ impl Progress {
         self.has_refreshed_keys = false;
     }
 
-    /// Why the authenticator refused the client, for the audit log. Only JWT authenticators set it.
+    /// Why the authenticator refused the client, for the audit log.
     #[must_use]
     pub fn cause(&self) -> Option<&str> {
         self.cause.as_deref()
+    }
+
+    /// What was wrong with the answer of the current backend, such as its status or an invalid field.
+    #[must_use]
+    pub fn unusable_answer(&self) -> Option<&str> {
+        self.unusable.as_deref()
     }
 
     /// Whether a backend failed to give a usable answer, which might have changed the result.
@@ -69,6 +84,13 @@ impl Progress {
 }
 
 impl Chain {
+    /// Names the last backend that passed the client on with a 4xx status, which may mean a wrong URL.
+    pub(super) fn client_error_cause(&self, progress: &Progress) -> Option<String> {
+        let (position, status) = progress.client_error?;
+        let name = &self.0.get(position)?.name;
+        Some(format!("`{name}` answered with status {status}"))
+    }
+
     /// The names of the authenticators that were evaluated and did not decide.
     pub fn undecided<'a>(&'a self, progress: &'a Progress) -> impl Iterator<Item = &'a str> {
         let links = progress

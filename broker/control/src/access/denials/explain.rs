@@ -215,6 +215,18 @@ pub(crate) fn deciding_rule(
     }
 }
 
+/// Explains what a backend answered, or why it did not.
+fn unavailable_reason(access: &AccessChain, progress: Option<&Progress>) -> String {
+    let name = progress.and_then(|it| access.chain.name_at(it));
+    if let Some((name, cause)) = name.zip(progress.and_then(Progress::unusable_answer)) {
+        return format!("`{name}` gives no usable response: {cause}");
+    }
+    match name.and_then(|name| access.backends.named(name)?.health().outage) {
+        Some(outage) => format!("the authentication backend is not responding: {outage}"),
+        None => "the authentication backend is not responding".to_owned(),
+    }
+}
+
 /// The event for a failed authentication. `progress` is `None` if the chain did not run, or accepted the credentials.
 pub(crate) fn authentication_event(
     access: &AccessChain,
@@ -226,7 +238,7 @@ pub(crate) fn authentication_event(
     let why = if reason == ReasonCode::ServerBusy {
         "authentication timed out, or its queue was full".to_owned()
     } else if reason == ReasonCode::ServerUnavailable {
-        "the authentication backend is not responding".to_owned()
+        unavailable_reason(access, progress)
     } else if reason == ReasonCode::ConnectionRateExceeded && progress.is_some() {
         "too many failed logins (`authentication_settings.wrong_passwords`)".to_owned()
     } else if reason == ReasonCode::ConnectionRateExceeded {

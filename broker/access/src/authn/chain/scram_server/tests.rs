@@ -125,6 +125,7 @@ fn the_verifier_is_fetched_once_per_exchange() {
         (("bob", b"b"), Answer::Ignore, 0, Ok(("bob", false))),
         (("bob", b"x"), Answer::Ignore, 0, unknown),
         (("carol", b"a"), Answer::Ignore, 0, unknown),
+        (("carol", b"a"), Answer::ClientError(404), 0, unknown),
     ] {
         let (_, verdict) =
             connect(&chain, credentials, Some(answer), elapsed_ms).expect("a challenge");
@@ -172,7 +173,7 @@ fn a_backend_failure_does_not_count_as_a_guess() {
     let failed = connect(
         &chain(OnTimeout::Ignore),
         ("alice", b"a"),
-        Some(Answer::Unusable),
+        Some(Answer::Unusable("status 500".into())),
         0,
     );
     assert_eq!(failed.map(drop), Err(Refusal::UNAVAILABLE));
