@@ -263,6 +263,7 @@ fn authenticator(
     if config.mechanism == Mechanism::Jwt {
         let tokens = tokens(config, &mut builder)?
             .with_attributes(attributes.claims())
+            .deny_unlisted_topics(config.deny_unlisted_topics)
             .with_required_members(config.claims_contain.0.clone());
         return Ok(Authenticator::Tokens(tokens));
     }

@@ -111,7 +111,7 @@ impl AttributeRules {
     #[must_use]
     pub fn claimed(&self, auth: &AuthRequest<'_>) -> ClientAttributes {
         let username = auth.claimed_username();
-        self.compute(&ClientAttributes::default(), auth, &username, None)
+        self.compute(&Grant::default(), auth, &username, None)
     }
 
     /// Computes the attributes of an accepted client. Those in `grant` take precedence, and an
@@ -125,21 +125,21 @@ impl AttributeRules {
     ) -> ClientAttributes {
         let username = grant.username.as_deref().or(auth.username);
         let username = username.filter(|_| grant.is_user || auth.is_name_verified);
-        let (granted, claims) = (&grant.attributes, progress.claims.as_ref());
+        let claims = progress.claims.as_ref();
         // Authentication may have overridden the client ID.
         let client = grant.client_id.as_deref().unwrap_or(auth.client);
         let auth = &AuthRequest { client, ..*auth };
-        self.compute(granted, auth, username.unwrap_or_default(), claims)
+        self.compute(grant, auth, username.unwrap_or_default(), claims)
     }
 
     fn compute(
         &self,
-        granted: &ClientAttributes,
+        grant: &Grant,
         auth: &AuthRequest<'_>,
         username: &str,
         claims: Option<&Map<String, Value>>,
     ) -> ClientAttributes {
-        let mut attributes = granted.clone();
+        let mut attributes = grant.attributes.clone();
         for (name, formula) in &self.formulas {
             let inputs = Inputs {
                 auth,
@@ -147,7 +147,9 @@ impl AttributeRules {
                 claims,
                 attributes: &attributes,
             };
-            if granted.values(name).next().is_none()
+            // An empty trusted attribute stays unset, or the client could choose its mount point.
+            if grant.attributes.values(name).next().is_none()
+                && !grant.trusts_attribute(name)
                 && let Some(value) = formula.evaluate(&inputs)
             {
                 // An invalid value is dropped. Truncating it could produce another client's value.

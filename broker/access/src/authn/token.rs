@@ -13,6 +13,7 @@ use store_model::UnixMillis;
 
 use super::chain::{NO_TOKEN, Progress};
 use super::claim_values::{ClaimAttribute, ValuesError, claim_values};
+use crate::acl::Effect;
 use crate::backend::claims::Claims;
 use crate::backend::{Answer, BackendId, HttpRequest, Request};
 use crate::credentials::{AuthRequest, Outcome, Refusal, TokenKey};
@@ -81,6 +82,8 @@ pub struct Tokens {
     attributes: Vec<ClaimAttribute>,
     /// Paths of claims, each with a value that it must contain.
     members: Vec<(String, String)>,
+    /// The effect on topics that are missing from a token's lists of allowed topics.
+    unlisted: Option<Effect>,
 }
 
 /// A parsed token whose signature has not been verified.
@@ -111,6 +114,7 @@ impl Tokens {
             settings,
             attributes: Vec::new(),
             members: Vec::new(),
+            unlisted: None,
         }
     }
 
@@ -127,6 +131,7 @@ impl Tokens {
             settings,
             attributes: Vec::new(),
             members: Vec::new(),
+            unlisted: None,
         }
     }
 
@@ -144,6 +149,13 @@ impl Tokens {
         members: impl IntoIterator<Item = (String, String)>,
     ) -> Self {
         self.members.extend(members);
+        self
+    }
+
+    /// Sets whether a token with lists of allowed topics denies all others. Otherwise the ACL sources decide about them.
+    #[must_use]
+    pub fn deny_unlisted_topics(mut self, denies: bool) -> Self {
+        self.unlisted = denies.then_some(Effect::Deny);
         self
     }
 
@@ -269,10 +281,10 @@ impl Tokens {
                 return Err(ClaimError::NotContained(path));
             }
         }
-        let mut attributes = claims.attributes()?;
+        let mut grant = claims.grant_with_attributes()?;
         for attribute in &self.attributes {
             attribute
-                .read(fields, &mut attributes)
+                .read(fields, &mut grant.attributes)
                 .map_err(ClaimError::Values)?;
         }
         // The token is a secret and must not remain the user name.
@@ -286,10 +298,9 @@ impl Tokens {
             is_user: verifies_username,
             username,
             superuser: claims.strict_flag("is_superuser")?,
-            rules: claims.rules(&self.settings.acl_claim)?,
-            attributes,
+            rules: claims.rules(&self.settings.acl_claim, self.unlisted)?,
             expires_at: expires_at.filter(|_| self.settings.disconnect_after_expire),
-            ..Grant::default()
+            ..grant
         })
     }
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
-use shard_engine::{AclRules, ClientAttributes};
+use shard_engine::limits::ATTRIBUTES_MAX;
+use shard_engine::{AclRules, ClientAttributes, Grant};
 use store_model::UnixMillis;
 use wire_message::check_text;
 
@@ -86,26 +87,43 @@ impl<'a> Claims<'a> {
         Ok(self.flag(name)? && self.read(name, Value::as_bool)? == Some(true))
     }
 
-    /// Client attributes: `{"client_attrs": {"tenant": "acme"}}`.
-    pub(crate) fn attributes(self) -> Result<ClientAttributes, &'static str> {
-        let attributes = self.read("client_attrs", |value| {
-            let mut attributes = ClientAttributes::default();
+    /// A grant with the client attributes: `{"client_attrs": {"tenant": "acme"}}`. An empty one is unset, but can be a
+    /// mount point.
+    pub(crate) fn grant_with_attributes(self) -> Result<Grant, &'static str> {
+        let grant = self.read("client_attrs", |value| {
+            let (mut attributes, mut names) = (ClientAttributes::default(), Vec::new());
             for (name, value) in present(value.as_object()?) {
                 // Reject an invalid attribute: dropping or truncating it could change the client's
                 // identity.
-                attributes.set(name, &text(value)?).then_some(())?;
+                let value = text(value)?;
+                let is_valid = if value.is_empty() {
+                    ClientAttributes::is_valid_name(name)
+                } else {
+                    attributes.set(name, &value)
+                };
+                (is_valid && names.len() < ATTRIBUTES_MAX).then_some(())?;
+                names.push(name.as_str().into());
             }
-            Some(attributes)
+            Some(Grant {
+                attributes,
+                trusted_attributes: names.into(),
+                ..Grant::default()
+            })
         })?;
-        Ok(attributes.unwrap_or_default())
+        Ok(grant.unwrap_or_default())
     }
 
-    /// The per-client ACL rules, in either format.
-    pub(crate) fn rules(self, name: &str) -> Result<Option<Arc<dyn AclRules>>, &str> {
+    /// The per-client ACL rules, in either format. `unlisted` is the effect on topics that are missing from lists of
+    /// allowed topics; `None` leaves them to the ACL sources.
+    pub(crate) fn rules(
+        self,
+        name: &str,
+        unlisted: Option<Effect>,
+    ) -> Result<Option<Arc<dyn AclRules>>, &str> {
         self.read(name, |value| {
             let rules = match value.as_array() {
                 Some(records) => parse_records(records)?,
-                None => parse_topic_lists(value.as_object()?)?,
+                None => parse_topic_lists(value.as_object()?, unlisted)?,
             };
             Some(Arc::new(RuleSet::new(rules)) as Arc<dyn AclRules>)
         })
@@ -143,7 +161,7 @@ fn parse_records(records: &[Value]) -> Option<Vec<AclRule>> {
 }
 
 /// Parses lists of allowed topics: `{"pub": ["a"], "sub": ["b/#"], "all": ["c"]}`.
-fn parse_topic_lists(lists: &Map<String, Value>) -> Option<Vec<AclRule>> {
+fn parse_topic_lists(lists: &Map<String, Value>, unlisted: Option<Effect>) -> Option<Vec<AclRule>> {
     let mut rules = Vec::new();
     for (name, topics) in present(lists) {
         let (publish, subscribe) = match name.as_str() {
@@ -171,5 +189,12 @@ fn parse_topic_lists(lists: &Map<String, Value>) -> Option<Vec<AclRule>> {
             origin: None,
         });
     }
+    rules.extend(unlisted.map(|effect| AclRule {
+        effect,
+        conditions: Vec::new(),
+        actions: Actions::ALL,
+        topics: Vec::new(),
+        origin: None,
+    }));
     Some(rules)
 }

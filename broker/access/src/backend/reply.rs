@@ -123,12 +123,11 @@ pub(crate) fn grant(fields: &Map<String, Value>) -> Result<Grant, &'static str> 
     let claims = Claims::new(fields);
     Ok(Grant {
         superuser: claims.flag("is_superuser")?,
-        rules: claims.rules("acl")?,
-        attributes: claims.attributes()?,
+        rules: claims.rules("acl", None)?,
         // Go writes an unset integer as 0.
         expires_at: claims.time("expire_at")?.filter(|at| at.0 != 0),
         client_id: claims.client_id("clientid_override")?,
-        ..Grant::default()
+        ..claims.grant_with_attributes()?
     })
 }
 

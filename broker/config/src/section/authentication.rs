@@ -66,6 +66,8 @@ section! {
         nbf_leeway: Interval = "30s"; in "0s..10m",
         /// Name of the claim that contains the client's ACL rules.
         acl_claim_name: String = "acl",
+        /// If that claim lists topics in `pub`, `sub` and `all`, deny all other topics, as EMQX does. Otherwise the ACL sources decide about them.
+        deny_unlisted_topics: bool = "false",
         /// Disconnect a client when its token expires.
         disconnect_after_expire: bool = "true",
         /// The server, for `backend = http`.

@@ -6,10 +6,12 @@ import pytest
 
 from backends import Http
 from bridges import ok
+from broker import until
 from test_migrate import migrated
 from test_published_keys import BAD_USER_NAME_OR_PASSWORD, SERVER_UNAVAILABLE
 
 pytestmark = pytest.mark.skein
+NOT_AUTHORIZED = 0x87
 FORM = "application/x-www-form-urlencoded; charset=utf-8"
 
 
@@ -39,6 +41,45 @@ def test_answers_may_be_forms_and_requests_have_emqx_placeholders(start, request
     broker.dial().connect(code=BAD_USER_NAME_OR_PASSWORD, user="denied", password=b"p")
     broker.expect_log("`result`")
     broker.dial().connect(code=SERVER_UNAVAILABLE, user="page", password=b"p")
+
+
+def test_a_refusal_names_the_status_or_field_of_the_service(start, request):
+    cases = {
+        "empty": ({}, SERVER_UNAVAILABLE, "`result` is missing"),
+        "created": (201, SERVER_UNAVAILABLE, "status 201"),
+        "long": (413, SERVER_UNAVAILABLE, "status 413"),
+        "missing": (404, BAD_USER_NAME_OR_PASSWORD, "`authentication[0]` answered with status 404"),
+        "busy": (503, SERVER_UNAVAILABLE, "status 503"),
+    }
+    users = Http(lambda fields: cases[fields["username"]][0])
+    request.addfinalizer(users.stop)
+    broker = start({"authentication": [{"backend": "http", "http": {"url": users.url()}}]})
+    broker.expect_log("backend_unusable")
+    for name, (_, code, cause) in cases.items():
+        broker.dial().connect(name, code=code, user=name, password=b"p")
+        until(lambda name=name, cause=cause: cause in broker.cli("why", name).stdout, cause)
+
+
+def test_a_service_assigns_a_whole_mount_point_but_a_client_does_not(start, request):
+    prefixes = {"device": "teams/acme/", "service": "", "wild": "teams/+/", "system": "$SYS/", "a/b": None}
+    users = Http(lambda fields: {"result": "allow", "client_attrs": {"prefix": prefixes[fields["username"]]}})
+    request.addfinalizer(users.stop)
+    broker = start(
+        {
+            "authentication": [{"backend": "http", "http": {"url": users.url()}}],
+            "listeners.tcp.default.mountpoint": "${client_attrs.prefix}",
+            "mqtt.client_attrs_init": [{"set_as_attr": "prefix", "expression": "username"}],
+        }
+    )
+    service, device = (broker.client(name, user=name, password=b"p") for name in ("service", "device"))
+    service.subscribe("teams/+/up")
+    device.subscribe("down")
+    device.publish("up", qos=1)
+    assert service.message().topic == "teams/acme/up"
+    service.publish("teams/acme/down", qos=1)
+    assert device.message().topic == "down"
+    for name in ("wild", "system", "a/b"):
+        broker.dial().connect(code=NOT_AUTHORIZED, user=name, password=b"p")
 
 
 def test_confluent_and_event_hubs_become_kafka_producers(start, tmp_path):

@@ -241,11 +241,20 @@ pub struct Grant {
     pub certificate: Option<Arc<Certificate>>,
     /// The client attributes.
     pub attributes: ClientAttributes,
+    /// The names in `client_attrs` of a backend's answer or a token, including those with an empty
+    /// value. The client did not choose these attributes, so one can be its whole mount point.
+    pub trusted_attributes: Box<[Box<str>]>,
     /// The client's connection slot in its tenant, if any.
     pub tenant: Option<Arc<TenantPermit>>,
 }
 
 impl Grant {
+    /// Whether `name` is among [`Self::trusted_attributes`].
+    #[must_use]
+    pub fn trusts_attribute(&self, name: &str) -> bool {
+        self.trusted_attributes.iter().any(|it| **it == *name)
+    }
+
     /// The client ID without its tenant, given the session's ID.
     #[inline]
     pub(crate) fn own_id<'a>(grant: Option<&'a Self>, session: &'a str) -> &'a str {
@@ -318,6 +327,9 @@ impl Granted {
     pub(crate) fn keep(&mut self, before: &Grant) {
         let grant = Arc::make_mut(self.full.get_or_insert_default());
         grant.attributes.clone_from(&before.attributes);
+        grant
+            .trusted_attributes
+            .clone_from(&before.trusted_attributes);
         grant.client_id.clone_from(&before.client_id);
         grant.stored_rules.clone_from(&before.stored_rules);
         grant.tenant.clone_from(&before.tenant);
@@ -334,6 +346,7 @@ impl From<Grant> for Granted {
             || grant.method.is_some()
             || grant.certificate.is_some()
             || !grant.attributes.is_empty()
+            || !grant.trusted_attributes.is_empty()
             || grant.tenant.is_some();
         Self {
             is_user: grant.is_user,

@@ -39,7 +39,8 @@ impl Clients {
     ///
     /// A wildcard would match other clients' topics. A slash in a mount point, or an
     /// unauthenticated username, would reach into another client's namespace. All clients that lack
-    /// an attribute would share one namespace.
+    /// an attribute would share one namespace. Only authentication can assign a whole mount point,
+    /// with any number of levels.
     pub(crate) fn has_safe_placeholders(
         &self,
         key: ConnectionKey,
@@ -82,6 +83,8 @@ impl Clients {
                 || policy.has_own_chain(&self.listeners.of(listener).name)
         };
         let is_spoofable = |template: &str| is_unverified && template.contains("${username}");
+        let assigned = values.assigned_mount(mountpoint);
+        let is_unmounted = assigned.unwrap_or(mountpoint).is_empty();
         // Topics that start with `$` are reserved for the broker.
         let is_reserved =
             || mountpoint.starts_with("${") && values.fill(mountpoint).starts_with('$');
@@ -90,13 +93,16 @@ impl Clients {
         let destinations = rewrite.iter().map(|rule| &*rule.destination);
         let mut others = filters.clone().chain(destinations);
         fits(mountpoint, levels)
-            && is_filled(mountpoint, levels)
+            && assigned.map_or_else(
+                || is_filled(mountpoint, levels),
+                |it| !it.contains(wildcards),
+            )
             && !is_reserved()
             && !is_spoofable(mountpoint)
             && others.all(|template| {
                 fits(template, wildcards)
                     && !is_spoofable(template)
-                    && !(mountpoint.is_empty() && values.expands_to_reserved(template))
+                    && !(is_unmounted && values.expands_to_reserved(template))
             })
             && filters
                 .clone()

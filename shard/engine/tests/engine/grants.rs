@@ -270,6 +270,43 @@ pub(crate) fn attributes(pairs: &[(&str, &str)]) -> ClientAttributes {
 }
 
 #[test]
+fn only_a_trusted_attribute_can_be_a_whole_mount_point() {
+    let (whole, part) = ("${client_attrs.p}", "of/${client_attrs.p}/");
+    for (mountpoint, values, is_trusted, mount) in [
+        (whole, &["teams/acme/"][..], true, Some("teams/acme/")),
+        (whole, &[], true, Some("")),
+        (whole, &["teams/acme/"], false, None),
+        (whole, &[], false, None),
+        (whole, &["teams/+/"], true, None),
+        (whole, &["$SYS/"], true, None),
+        (whole, &["a", "b"], true, None),
+        (part, &["a/b"], true, None),
+        (part, &[], true, None),
+    ] {
+        let settings = Settings {
+            listeners: vec![mounted_at(mountpoint)],
+            ..denying(&["x"])
+        };
+        let mut broker = Broker::with(settings, 1);
+        let client = broker.connect(&with_password("c"));
+        let mut grant = Grant {
+            trusted_attributes: is_trusted.then(|| "p".into()).into_iter().collect(),
+            ..Grant::default()
+        };
+        assert!(match values {
+            [] => true,
+            [value] => grant.attributes.set("p", value),
+            _ => grant.attributes.set_list("p", values),
+        });
+        accept_authentication(&mut broker, grant);
+        let connack = broker.take(client).remove(0);
+        let (views, _) = clients(&mut broker, &ClientFilter::default());
+        let shown = views.first().map(|view| &*view.mountpoint);
+        assert_eq!(shown, mount, "{mountpoint} {values:?}: {connack}");
+    }
+}
+
+#[test]
 fn an_attribute_can_fill_the_mount_point() {
     let mounted = mounted_at("of/${client_attrs.tenant}/");
     let settings = Settings {

@@ -283,6 +283,29 @@ fn a_token_carries_rules_in_either_format() {
 }
 
 #[test]
+fn lists_of_topics_can_deny_all_others() {
+    let key = TokenKey::secret(SECRET).expect("long enough");
+    let tokens = Tokens::new(key, settings()).deny_unlisted_topics(true);
+    let record = json!([{"permission": "allow", "action": "publish", "topic": "a"}]);
+    for (acl, unlisted) in [
+        (json!({"pub": ["a"]}), Permission::Deny),
+        (record, Permission::Undecided),
+    ] {
+        let token = sign(&json!({"alg": "HS256"}), &json!({"acl": acl}));
+        let auth = AuthRequest {
+            password: Some(token.as_bytes()),
+            ..AuthRequest::anonymous()
+        };
+        let Outcome::Allow(grant) = outcome_of(&tokens, &auth) else {
+            panic!("{acl} must be accepted");
+        };
+        let rules = grant.rules.expect("the grant has rules");
+        let permit = |topic| rules.permit(&principal(None, true), &publish(topic));
+        assert_eq!([permit("a"), permit("b")], [Permission::Allow, unlisted]);
+    }
+}
+
+#[test]
 fn rules_of_a_token_can_be_for_a_network() {
     for (network, expected) in [
         ("192.0.2.0/24", Permission::Allow),

@@ -43,6 +43,15 @@ impl Placeholders<'_> {
         text
     }
 
+    /// The mount point that authentication has assigned, if `template` is one trusted attribute and
+    /// nothing else. Within a longer template, an attribute remains one level.
+    pub(super) fn assigned_mount(&self, template: &str) -> Option<&str> {
+        let place = template.strip_prefix("${")?.strip_suffix('}')?;
+        let (name, grant) = (place.strip_prefix(ATTRIBUTE)?, self.grant?);
+        let is_assigned = grant.trusts_attribute(name) && !grant.attributes.is_list(name);
+        is_assigned.then(|| grant.attributes.find(name).unwrap_or_default())
+    }
+
     /// Whether a leading placeholder expands to a reserved `$` topic.
     pub(super) fn expands_to_reserved(&self, template: &str) -> bool {
         let (_, topic) = split_prefix(template);
