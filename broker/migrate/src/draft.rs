@@ -67,6 +67,13 @@ impl Migration {
     }
 }
 
+impl Note {
+    /// Whether neither clients nor the operator will notice it.
+    pub(crate) fn is_minor(&self) -> bool {
+        self.impact == Impact::Minor
+    }
+}
+
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let line = format!("{}: {}: {}", self.kind, self.subject, self.message);

@@ -1,14 +1,19 @@
 //! Translates a configuration of EMQX 5.
 
 mod access;
+mod acl;
+mod authenticators;
 mod backend;
 mod compatibility;
+mod defaults;
 mod early_bridge;
 pub(crate) mod expression;
 pub(crate) mod integration;
+mod interactions;
 mod listeners;
 mod load;
 mod operating;
+mod origins;
 pub(crate) mod syntax;
 mod tls;
 
@@ -17,6 +22,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use self::interactions::Interactions;
 use crate::draft::Draft;
 use crate::section::{Section, text};
 use crate::table::Action::{Differs, Drop, Keep, KeepAs, Off, Try, TryMove};
@@ -36,6 +42,9 @@ pub struct EmqxInput<'a> {
     /// The key file of the new cluster. Without one, the section `cluster` is written as a comment.
     pub cluster_key: Option<&'a Path>,
 }
+
+/// How long EMQX keeps the session of an MQTT 3 or MQTT-SN client by default.
+const SESSION_EXPIRY: &str = "2h";
 
 const ERLANG: Action = Drop("a setting of Erlang, which Skein does not use");
 
@@ -114,9 +123,17 @@ const EXTENSIONS: [(&str, &str); 3] = [
 /// If a file can't be read, or a setting that might restrict access can't be translated.
 pub fn from_emqx(input: &EmqxInput<'_>) -> Result<Migration, MigrationError> {
     let mut draft = Draft::default();
-    let (mut root, paths) = load::load(input, &mut draft)?;
+    let (mut root, paths, origins) = load::load(input, &mut draft)?;
+    let written = Value::from(root.fields.clone());
     let scopes = listeners::translate(&mut root, &paths, &mut draft);
-    access::translate(&mut root, scopes, &paths, &mut draft);
+    let authenticators = authenticators::translate(&mut root, scopes, &paths, &mut draft);
+    let authorization = root.take_section("authorization");
+    let acl = access::translate(
+        authorization,
+        authenticators.verify_names,
+        &paths,
+        &mut draft,
+    );
     protocol(&mut root, &mut draft);
     operating::log(root.take_section("log"), &mut draft);
     operating::dashboard(root.take_section("dashboard"), &paths, &mut draft);
@@ -125,7 +142,9 @@ pub fn from_emqx(input: &EmqxInput<'_>) -> Result<Migration, MigrationError> {
     extensions(&mut root, &mut draft);
     compatibility::translate(&root, &mut draft);
     apply(ROOT, &root, "", &mut draft);
-    draft.finish("EMQX")
+    Interactions::check(&authenticators, &acl, &mut draft);
+    defaults::omit_unchanged(&written, &mut draft);
+    draft.finish("EMQX").map_err(|it| origins.annotate(it))
 }
 
 /// `mqtt` and `zones`.
@@ -137,6 +156,13 @@ fn protocol(root: &mut Section, draft: &mut Draft) {
         draft.put(key.into(), strategy, &from, true);
     }
     mqtt.set_default("max_inflight", 32);
+    // Zones inherit it in both brokers.
+    if !mqtt.has("session_expiry_interval") {
+        mqtt.insert("session_expiry_interval", SESSION_EXPIRY);
+        let why = "set to EMQX's default, 2h: an MQTT 3 client that is offline for longer loses its session and queued \
+            messages. Remove the line to keep them longer, unless your clients take a new client ID for each session";
+        draft.note(&mqtt.key("session_expiry_interval"), why);
+    }
     compatibility::strict_mode(&mut mqtt, draft);
     apply(MQTT, &mqtt, "mqtt", draft);
     for (name, mut zone) in zones.take_sections() {

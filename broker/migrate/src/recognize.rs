@@ -25,9 +25,9 @@ pub fn migration_hint(file: &Path) -> Option<String> {
     let name = file.display();
     let (broker, from) = if is_mosquitto(&text) {
         ("Mosquitto", "mosquitto")
-    } else if is_emqx_4(&text) {
+    } else if let Some((line, key)) = emqx_4_key(&text) {
         return Some(format!(
-            "{name} looks like a configuration of EMQX 4; `skein config migrate --from emqx` translates only those of EMQX 5"
+            "{name} looks like a configuration of EMQX 4 (`{key}` in line {line}); `skein config migrate --from emqx` translates only those of EMQX 5"
         ));
     } else if is_emqx(file, &text) {
         ("EMQX", "emqx")
@@ -57,14 +57,17 @@ pub(crate) fn is_mosquitto(text: &str) -> bool {
     settings.count() * 2 > wire_text::lines(text).count()
 }
 
-pub(crate) fn is_emqx_4(text: &str) -> bool {
+/// The first key that only EMQX 4 has, with its line number.
+pub(crate) fn emqx_4_key(text: &str) -> Option<(usize, &str)> {
     let starts = [
         "acl_nomatch",
         "listener.ssl.",
         "listener.tcp.",
         "zone.external.",
     ];
-    wire_text::lines(text).any(|(_, line)| starts.iter().any(|start| line.starts_with(start)))
+    let mut lines = wire_text::lines(text);
+    let (number, line) = lines.find(|(_, line)| starts.iter().any(|it| line.starts_with(it)))?;
+    Some((number, line.split([' ', '\t', '=', ':']).next()?))
 }
 
 fn is_emqx(file: &Path, text: &str) -> bool {

@@ -24,7 +24,8 @@ fn emqx_defaults_are_written_out() {
     let result = folder.emqx(&[], None).unwrap();
     result.assert_has(&json!({
         "node": {"name": "n@10.0.0.1"},
-        "listeners": {"tcp": {"default": {"bind": "0.0.0.0:1883"}}, "ws": {"default": {"bind": "0.0.0.0:8083"}}},
+        "listeners": {"tcp": {"default": {"bind": "0.0.0.0:1883"}},
+            "ws": {"default": {"bind": "0.0.0.0:8083", "trusted_proxies": ["127.0.0.0/8", "::1"]}}},
         "authentication_settings.allow_anonymous": true,
         "authorization.no_match": "allow",
         "authorization.filter_subscriptions": "exceptions",
@@ -63,7 +64,8 @@ fn layers_override_each_other_in_emqx_order() {
     ];
     let result = folder.emqx(&variables, None).unwrap();
     result.assert_has(&json!({
-        "mqtt": {"max_inflight": 4, "max_topic_alias": 3, "max_qos_allowed": 2, "max_clientid_len": 31},
+        "mqtt": {"max_inflight": 4, "max_topic_alias": 3, "max_qos_allowed": 2, "max_clientid_len": 31,
+            "session_expiry_interval": "2h"},
         "authentication": [{"mechanism": "password_based", "backend": "built_in_database", "user_id_type": "clientid"}],
         "authentication_settings": null,
         "listeners.tcp.default.bind": "127.0.0.1:2883",
@@ -127,7 +129,8 @@ fn values_and_zones_are_converted() {
         "listeners.tcp.default": {"bind": "0.0.0.0:1884", "max_conn_rate": "1000/s", "zone": "default",
             "access_rules": ["deny 10.0.0.0/8", "allow all"], "tcp_options": {"backlog": 7}},
         "listeners.ws": null,
-        "mqtt": {"max_mqueue_len": "infinity", "max_packet_size": "268435455B", "max_inflight": 32},
+        "mqtt": {"max_mqueue_len": "infinity", "max_packet_size": "268435455B", "max_inflight": 32,
+            "session_expiry_interval": "2h"},
         "zones.default.mqtt": {"max_inflight": 5},
         "broker.shared_subscription_strategy": "random",
         "alarms.cpu": "80",
@@ -197,7 +200,7 @@ fn flat_backends_are_nested_with_their_secrets() {
 fn only_listeners_without_an_authenticator_are_open() {
     let result = emqx(&format!(
         "listeners.tcp.default {{ {USERS} }}
-         gateway.stomp {{ listeners.tcp.a.bind = 61613, authentication {{mechanism = password_based, backend = built_in_database}} }}
+         gateway.stomp {{ listeners.tcp.a.bind = 61613, authentication {{mechanism = password_based, backend = file, file = users}} }}
          gateway.mqttsn {{ listeners.udp.a.bind = 1884, broadcast = true }}
          gateway.exproto.enable = true"
     ));
@@ -206,7 +209,7 @@ fn only_listeners_without_an_authenticator_are_open() {
         "authentication_settings": null,
         "listeners.tcp.default.enable_authn": null,
         "listeners.ws.default.enable_authn": false,
-        "gateway.stomp.authentication.0.backend": "built_in_database",
+        "gateway.stomp.authentication.0.backend": "file",
         "gateway.stomp.listeners.tcp.a": {"bind": "0.0.0.0:61613", "max_connections": 1024},
         "gateway.mqttsn.listeners.udp.a.enable_authn": false,
     }));

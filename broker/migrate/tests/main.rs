@@ -7,5 +7,6 @@
 
 mod api_import;
 mod emqx;
+mod emqx_meaning;
 mod harness;
 mod mosquitto;

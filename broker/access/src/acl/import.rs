@@ -33,6 +33,13 @@ impl Translation {
             .retain(|it| !UNAUTHENTICATED_NAMES.contains(&it.message.as_str()));
     }
 
+    /// The lines in which EMQX 4's `%c` or `%u` was taken for a placeholder.
+    pub fn old_placeholder_lines(&self) -> impl Iterator<Item = usize> {
+        let warnings = self.warnings.iter();
+        let warnings = warnings.filter(|it| it.message == emqx::OLD_PLACEHOLDER);
+        warnings.map(|it| it.line)
+    }
+
     /// Checks the translation of one line, and warns of differences in meaning.
     fn check(&mut self, line: usize, rules: &str, origin: Origin) -> Result<(), String> {
         let rules = parse_rules(rules).map_err(|errors| {

@@ -9,12 +9,56 @@ use super::expression;
 use super::load::Paths;
 use super::syntax::read;
 use crate::draft::Draft;
-use crate::section::{Section, flag, text};
+use crate::section::{Fields, Section, flag, text};
 use crate::shape::{IGNORED, TLS_FILES, add_entry_defaults, nested_entry};
 use crate::table::NO_SETTING;
 
 /// Keys that only select a variant, and so are not reported as dropped.
 const SELECTORS: [&str; 4] = ["algorithm", "bootstrap_type", "mongo_type", "use_jwks"];
+
+/// How many documents EMQX reads for a client by default.
+const MONGODB_LIMIT: u64 = 1000;
+
+/// A translated authenticator or ACL source.
+pub(super) struct Entry {
+    /// Its key in EMQX, such as `authentication[0]`, or the path of an ACL file.
+    pub(super) name: String,
+    /// Its ID in the API, such as `password_based:http`.
+    pub(super) kind: String,
+    pub(super) settings: Value,
+}
+
+impl Entry {
+    pub(super) fn is_http(&self) -> bool {
+        self.kind.ends_with("http")
+    }
+
+    /// Whether it needs another server.
+    pub(super) fn is_external(&self) -> bool {
+        let has = |name| !self.settings[name].is_null();
+        self.is_http() || ["database", "endpoint", "ldap"].into_iter().any(has)
+    }
+
+    /// Whether its request or its rules contain `placeholder`.
+    pub(super) fn uses(&self, placeholder: &str) -> bool {
+        let mut templates = ["database", "http", "ldap", "rules"].into_iter();
+        templates.any(|name| text(&self.settings[name]).contains(placeholder))
+    }
+
+    /// Whether Skein sends an HTTP service its own fields, because there is no `body`.
+    pub(super) fn has_default_body(&self) -> bool {
+        let body = self.settings["http"]["body"].as_object();
+        self.is_http() && body.is_none_or(Fields::is_empty)
+    }
+}
+
+/// Drops the disabled entries.
+pub(super) fn enabled(mut entries: Vec<Section>, draft: &mut Draft) -> Vec<Section> {
+    for entry in entries.extract_if(.., |entry| !entry.is_enabled()) {
+        draft.dropped(&entry.name(), "it is disabled");
+    }
+    entries
+}
 
 /// The entry in Skein's keys. `kind` is its ID in the API.
 pub(super) fn translate(
@@ -22,7 +66,7 @@ pub(super) fn translate(
     mut entry: Section,
     paths: &Paths<'_>,
     draft: &mut Draft,
-) -> Option<Value> {
+) -> Option<Entry> {
     let name = entry.name();
     if kind.starts_with(':') || kind.ends_with(':') || kind.is_empty() {
         draft.error(&name, "it lacks `mechanism`, `backend` or `type`");
@@ -37,21 +81,25 @@ pub(super) fn translate(
     conditions(&mut entry, draft);
     match kind.rsplit(':').next() {
         Some("built_in_database") => built_in(kind, &mut entry, draft),
-        Some("jwt") => short_secret(&entry, draft),
+        Some("jwt") => jwt(&mut entry, draft),
         Some("ldap") => ldap(kind, &mut entry),
         Some("mongodb") => mongodb(&mut entry, draft),
-        Some("http") if kind == "password_based:http" => {
-            entry.insert("ask_without_password", true);
-            let why = "`http.ask_without_password` is on, as in EMQX: the service also decides about clients without a password or user name, and gets empty values";
-            draft.note(&name, why);
-        }
         Some("mysql" | "postgresql") => sql(kind, &mut entry, draft),
         _ => {}
     }
     let nested = nested_entry(kind, entry.fields.into());
     let mut nested = nested.map_err(|error| draft.error(&name, &error.0)).ok()?;
     add_entry_defaults(kind, &mut nested);
-    Some(nested)
+    let entry = Entry {
+        name,
+        kind: kind.to_owned(),
+        settings: nested,
+    };
+    if entry.has_default_body() {
+        let how = "it has no `body`, so Skein adds its default fields to the request, including a login's password";
+        draft.differs(&entry.name, how);
+    }
+    Some(entry)
 }
 
 fn tls(entry: &mut Section, draft: &mut Draft) {
@@ -59,9 +107,6 @@ fn tls(entry: &mut Section, draft: &mut Draft) {
     let mut urls = ["endpoint", "url"].into_iter();
     let is_https = urls.any(|name| text(entry.get(name)).starts_with("https:"));
     if ssl.take_flag("enable") != Some(true) && !is_https {
-        if !ssl.fields.is_empty() {
-            draft.dropped(&ssl.name(), "TLS is off");
-        }
         return;
     }
     let mut kept = json!({"enable": true});
@@ -124,15 +169,23 @@ fn built_in(kind: &str, entry: &mut Section, draft: &mut Draft) {
         "its {what} are not in the configuration: run `skein data import --from emqx-api URL` before clients connect"
     );
     draft.note(&entry.name(), &why);
-    if entry.prefix.starts_with("gateway.") {
-        let how = "in Skein, gateways and MQTT share the built-in database";
-        draft.differs(&entry.name(), how);
-    }
     let file = read(Path::new(&text(entry.get("bootstrap_file"))));
     let has_users = |text: String| text.contains('{') || wire_text::lines(&text).count() > 1;
     if !file.is_ok_and(has_users) {
         draft.drop_keys(entry, "bootstrap_file", "it can't be read, or has no users");
     }
+}
+
+/// Gives a JWT authenticator EMQX's behaviour where Skein's defaults allow more.
+fn jwt(entry: &mut Section, draft: &mut Draft) {
+    entry.set_default("deny_unlisted_topics", true);
+    entry.set_default("nbf_leeway", "0s");
+    if flag(entry.get("disconnect_after_expire")) == Some(false) {
+        let why = "once a token with ACL rules has expired, EMQX denies its client everything, and Skein would not. \
+            Write `true`; if your tokens have no ACL rules, change it back in the result";
+        draft.error(&entry.key("disconnect_after_expire"), why);
+    }
+    short_secret(entry, draft);
 }
 
 /// Names the setting that accepts a short JWT secret. It weakens security, so the operator must add it.
@@ -169,6 +222,13 @@ fn mongodb(entry: &mut Section, draft: &mut Draft) {
     if entry.get(name) == "clientid_override" {
         entry.take(name);
         draft.lost(&entry.key(name), "a document can't replace the client ID");
+    }
+    if text(entry.get("limit"))
+        .parse()
+        .is_ok_and(|limit: u64| limit < MONGODB_LIMIT)
+    {
+        let why = "Skein reads all of a client's rules, including those that EMQX never reaches. Remove it if they may apply";
+        draft.error(&entry.key("limit"), why);
     }
     draft.drop_keys(entry, "limit", "Skein reads all of a client's rules");
     if entry.take("skip").is_some_and(|skip| skip != 0) {

@@ -322,9 +322,6 @@ pub(super) fn tls(part: &mut Section, draft: &mut Draft) {
     let mut ssl = part.take_section("ssl");
     let is_https = text(part.get("url")).starts_with("https:");
     if ssl.take_flag("enable") != Some(true) && !is_https {
-        if !ssl.fields.is_empty() {
-            draft.dropped(&ssl.name(), "TLS is off");
-        }
         return;
     }
     let mut kept = json!({"enable": true});

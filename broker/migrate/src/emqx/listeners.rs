@@ -4,6 +4,7 @@ use core::net::SocketAddr;
 
 use serde_json::{Value, json};
 
+use super::SESSION_EXPIRY;
 use super::load::Paths;
 use super::tls::{self, Psk};
 use crate::draft::Draft;
@@ -52,7 +53,7 @@ const LISTENER: &[Row] = &[
 const GATEWAY: &[Row] = &[
     ("enable mountpoint connection_required enable_qos3 predefined frame xml_dir translators", Keep),
     ("enable_stats idle_timeout gateway_id subs_resume heartbeat notify_type subscribe_qos publish_qos \
-      lifetime_min lifetime_max qmode_time_window auto_observe update_msg_publish_condition", Try),
+      lifetime_min lifetime_max qmode_time_window auto_observe update_msg_publish_condition session_expiry_interval", Try),
     ("broadcast", Lose("Skein does not broadcast ADVERTISE")),
     ("clientinfo_override", Off("Skein can't replace the credentials of a gateway's clients")),
 ];
@@ -68,6 +69,8 @@ pub(super) struct ListenerAuth {
     pub(super) enable_authn: Value,
     /// Those of [`CERTIFICATE_NAMES`] that apply.
     pub(super) certificate_names: Vec<&'static str>,
+    /// Whether it refuses clients without a certificate.
+    pub(super) requires_certificate: bool,
     /// Its own authenticators.
     pub(super) chain: Vec<Section>,
 }
@@ -177,6 +180,11 @@ impl Listeners<'_> {
             let why = "the folder does not exist; objects 0 to 7 are built in";
             draft.drop_keys(&mut section, "xml_dir", why);
         }
+        if gateway == "mqttsn" {
+            // EMQX has no setting for it.
+            section.set_default("session_expiry_interval", SESSION_EXPIRY);
+        }
+        fill_zone(&mut section);
         apply(GATEWAY, &section, &section.name(), draft);
         self.scopes.gateways.push((gateway, chain));
     }
@@ -191,6 +199,9 @@ impl Listeners<'_> {
         let key = listener.name();
         listener.rename("enabled", "enable");
         let mut has_certificates = false;
+        let requires_certificate = ["dtls_options", "ssl_options"]
+            .into_iter()
+            .any(|it| flag(&listener.get(it)["fail_if_no_peer_cert"]) == Some(true));
         let is_secure = ["dtls", "quic", "ssl", "wss"].contains(&kind);
         if listener.is_enabled() && is_secure {
             match tls::translate(kind, &mut listener, &mut self.psk, self.paths, draft) {
@@ -236,6 +247,7 @@ impl Listeners<'_> {
             None => listener.take_list("authentication"),
             Some(_) => Vec::new(),
         };
+        fill_zone(&mut listener);
         apply(LISTENER, &listener, &key, draft);
         self.scopes.listeners.push(ListenerAuth {
             key,
@@ -243,8 +255,19 @@ impl Listeners<'_> {
             gateway,
             enable_authn,
             certificate_names,
+            requires_certificate,
             chain,
         });
+    }
+}
+
+/// Replaces `${zone}` in a mount point, where Skein has no such placeholder.
+fn fill_zone(section: &mut Section) {
+    let mount = text(section.get("mountpoint"));
+    if mount.contains("${zone}") {
+        let zone = section.has("zone").then(|| text(section.get("zone")));
+        let mount = mount.replace("${zone}", zone.as_deref().unwrap_or("default"));
+        section.insert("mountpoint", mount);
     }
 }
 

@@ -7,11 +7,12 @@ use broker_config::value::is_pem;
 use serde_json::{Value, json};
 
 use super::EmqxInput;
+use super::origins::{Layer, Origins};
 use super::syntax::{Reader, merge, nest, read, refuse_empty};
 use crate::MigrationError;
 use crate::draft::Draft;
 use crate::limits::DEPTH_MAX;
-use crate::recognize::{emqx_variables, is_emqx_4, is_mosquitto};
+use crate::recognize::{emqx_4_key, emqx_variables, is_mosquitto};
 use crate::section::{Section, indexed, text};
 
 const BASE: &str = "base.hocon";
@@ -19,7 +20,25 @@ const CLUSTER: &str = "cluster.hocon";
 /// Where EMQX 5.0 saved runtime changes. They override all else.
 const OVERRIDES: [&str; 2] = ["cluster-override.conf", "local-override.conf"];
 
-const EMQX_4: &str = "this is a configuration of EMQX 4; only those of EMQX 5 can be migrated";
+/// Top-level keys that only EMQX 4 has.
+const EMQX_4_KEYS: [&str; 5] = [
+    "acl_file",
+    "acl_nomatch",
+    "allow_anonymous",
+    "listener",
+    "zone",
+];
+
+const EMQX_4: &str = "this is a setting of EMQX 4, and only configurations of EMQX 5 can be migrated. If you run EMQX 5, \
+    where it has no effect, remove it";
+
+const HARDENED: &str = "Skein assumes the defaults of the profile `legacy`, which allow more. Give every listener a `bind` \
+    and an authenticator, write `on_missing_jwt = deny` for JWT, check that the ACL allows `auto_subscribe`, and unset this variable";
+
+/// The precedence of `emqx.conf`.
+const MAIN: u8 = 2;
+/// The precedence of environment variables.
+const VARIABLES: u8 = 3;
 
 /// Settings that name a file, wherever they stand.
 const FILE_KEYS: [&str; 6] = [
@@ -106,32 +125,29 @@ impl<'a> Paths<'a> {
     }
 }
 
-/// All settings, with the paths of files resolved.
+/// All settings, with the paths of files resolved, and where they were written.
 pub(super) fn load<'a>(
     input: &EmqxInput<'a>,
     draft: &mut Draft,
-) -> Result<(Section, Paths<'a>), MigrationError> {
+) -> Result<(Section, Paths<'a>, Origins), MigrationError> {
     let paths = Paths::new(input.files, input.environment);
     let mut reader = Reader::new(input.environment);
-    let variables = variables(input.environment, &mut reader, draft)?;
-    let mut layers = Vec::new();
+    let mut layers = variables(input.environment, &mut reader, draft)?;
     for file in input.files {
         refuse_empty(file)?;
-        layers.push((precedence(file), layer(file, &mut reader)?));
+        layers.push(layer(file, &mut reader)?);
     }
     let main = paths.etc.join("emqx.conf");
-    if layers.iter().all(|(precedence, _)| *precedence != 2)
-        && !matches!(main.try_exists(), Ok(false))
-    {
-        layers.push((2, layer(&main, &mut reader)?));
+    if layers.iter().all(|it| it.precedence != MAIN) && !matches!(main.try_exists(), Ok(false)) {
+        layers.push(layer(&main, &mut reader)?);
         draft.note(&main.display().to_string(), "also read, as EMQX does");
     }
-    layers.push((3, variables));
+    layers.sort_by_key(|it| it.precedence);
     // EMQX reads these by itself, and the dashboard saves authenticators there.
     let mut named = layers
         .iter()
         .rev()
-        .map(|(_, it)| text(&it["node"]["data_dir"]));
+        .map(|it| text(&it.settings["node"]["data_dir"]));
     let data = named.find(|folder| !folder.is_empty());
     let configs = Path::new(&paths.resolve(data.as_deref().unwrap_or("data"))).join("configs");
     let implied = [CLUSTER, OVERRIDES[0], OVERRIDES[1]].map(|name| configs.join(name));
@@ -145,34 +161,36 @@ pub(super) fn load<'a>(
         }
         let name = file.display().to_string();
         if !matches!(file.try_exists(), Ok(false)) {
-            layers.push((precedence(&file), layer(&file, &mut reader)?));
+            layers.push(layer(&file, &mut reader)?);
             draft.note(&name, "also read, as EMQX does");
         } else if file.ends_with(CLUSTER) {
             let why = "not found. It holds what was set in the dashboard, authentication included: if it is elsewhere, name it too";
             draft.note(&name, why);
         }
     }
-    layers.sort_by_key(|(precedence, _)| *precedence);
-    let mut tree = json!({});
-    for (_, layer) in layers {
-        merge(&mut tree, layer);
-    }
-    if [
-        "acl_file",
-        "acl_nomatch",
-        "allow_anonymous",
-        "listener",
-        "zone",
-    ]
-    .iter()
-    .any(|root| tree.get(root).is_some())
-    {
-        return Err(MigrationError::new("the input", EMQX_4));
+    layers.sort_by_key(|it| it.precedence);
+    let mut tree = merged(&layers);
+    let origins = Origins(layers);
+    if let Some(key) = EMQX_4_KEYS.into_iter().find(|it| tree.get(it).is_some()) {
+        return Err(origins.annotate(MigrationError::new(key, EMQX_4)));
     }
     numbered_to_lists(&mut tree);
     paths.resolve_all(&mut tree);
     let fields = tree.as_object().cloned().unwrap_or_default();
-    Ok((Section::new("", fields), paths))
+    Ok((Section::new("", fields), paths, origins))
+}
+
+/// Merges sorted layers. All variables are applied at once, because several may make up one item of a list.
+fn merged(layers: &[Layer]) -> Value {
+    let mut tree = json!({});
+    for group in layers.chunk_by(|a, b| [a.precedence, b.precedence] == [VARIABLES; 2]) {
+        let mut over = json!({});
+        for layer in group {
+            merge(&mut over, layer.settings.clone());
+        }
+        merge(&mut tree, over);
+    }
+    tree
 }
 
 /// Turns the objects that numbered keys and variables make, as in `EMQX_REWRITE__1__ACTION`, into lists.
@@ -191,34 +209,46 @@ fn numbered_to_lists(value: &mut Value) {
     }
 }
 
-/// A higher precedence overrides a lower one. Environment variables have 3.
+/// A higher precedence overrides a lower one.
 fn precedence(file: &Path) -> u8 {
     match file.file_name().and_then(|name| name.to_str()) {
         Some(BASE) => 0,
         Some(CLUSTER) => 1,
         Some(name) if OVERRIDES.contains(&name) => 4,
-        _ => 2,
+        _ => MAIN,
     }
 }
 
 /// Parses one configuration file.
-fn layer(file: &Path, reader: &mut Reader<'_>) -> Result<Value, MigrationError> {
-    let failed = |why: &str| MigrationError::new(file.display(), why);
-    reader.file(file, 0).map_err(|why| match read(file) {
-        Ok(text) if is_emqx_4(&text) => failed(EMQX_4),
-        Ok(text) if is_mosquitto(&text) => {
-            failed("this is Mosquitto's format: use `--from mosquitto`")
-        }
-        _ => failed(&why),
+fn layer(file: &Path, reader: &mut Reader<'_>) -> Result<Layer, MigrationError> {
+    let files_before = reader.files();
+    let settings = reader.file(file, 0).map_err(|why| {
+        let text = read(file).unwrap_or_default();
+        let why = match emqx_4_key(&text) {
+            Some((line, key)) => format!("line {line}: `{key}`: {EMQX_4}"),
+            None if is_mosquitto(&text) => {
+                "this is Mosquitto's format: use `--from mosquitto`".to_owned()
+            }
+            None => why,
+        };
+        MigrationError::new(file.display(), why)
+    })?;
+    let has_includes = reader.files() > files_before + 1;
+    let includes = if has_includes { " or its includes" } else { "" };
+    Ok(Layer {
+        name: format!("{}{includes}", file.display()),
+        precedence: precedence(file),
+        settings,
     })
 }
 
+/// One layer for each variable that is a setting.
 fn variables(
     environment: &BTreeMap<String, String>,
     reader: &mut Reader<'_>,
     draft: &mut Draft,
-) -> Result<Value, MigrationError> {
-    let mut tree = json!({});
+) -> Result<Vec<Layer>, MigrationError> {
+    let mut layers = Vec::new();
     for name in emqx_variables(environment.keys().cloned()) {
         let key = name["EMQX_".len()..].to_lowercase();
         let path = key.split("__").filter(|part| !part.is_empty());
@@ -228,10 +258,16 @@ fn variables(
         } else if path.len() > 1 || ROOT_VARIABLES.split_whitespace().any(|root| root == key) {
             let value = reader.variable(&environment[&name]);
             let value = value.map_err(|why| MigrationError::new(&name, why))?;
-            merge(&mut tree, nest(&path, value));
+            layers.push(Layer {
+                name: format!("the variable {name}"),
+                precedence: VARIABLES,
+                settings: nest(&path, value),
+            });
+        } else if name == "EMQX_SECURITY_PROFILE" && environment[&name] == "hardened" {
+            draft.error(&name, HARDENED);
         } else if name != "EMQX_ETC_DIR" {
             draft.dropped(&name, "not a key of the configuration");
         }
     }
-    Ok(tree)
+    Ok(layers)
 }

@@ -37,6 +37,11 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// How many files have been read, including those that others include.
+    pub(crate) const fn files(&self) -> usize {
+        self.files
+    }
+
     /// The object in a file that stands `depth` levels deep.
     pub(crate) fn file(&mut self, path: &Path, depth: usize) -> Result<Value, String> {
         self.files += 1;

@@ -14,7 +14,7 @@ use crate::acl::syntax::RuleError;
 const ALTERNATIVES_MAX: usize = 1024;
 
 const SYNTAX: &str = "syntax error: expected an Erlang term that ends in `.`";
-const OLD_PLACEHOLDER: &str = "a level `%c` or `%u` is translated to a placeholder, as in EMQX 4; \
+pub(super) const OLD_PLACEHOLDER: &str = "a level `%c` or `%u` is translated to a placeholder, as in EMQX 4; \
     in EMQX 5 it is literal text";
 const PROFILE: &str = "Skein has no security profiles and assumes `hardened`: a rule for `legacy` \
     is left out. To keep it, replace the condition with `all`";
