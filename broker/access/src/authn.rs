@@ -12,8 +12,8 @@ mod token;
 pub use self::attributes::{AttributeRules, FormulaError};
 pub use self::backoff::{Attempt, BackoffSettings, LoginBackoff, Reservation};
 pub use self::chain::{
-    Authenticator, Chain, Check, Checks, Decider, Link, Passwords, Progress, ScramServer, Step,
-    UserSource,
+    Authenticator, Chain, Check, Checks, Decider, Link, MountAttributes, Passwords, Progress,
+    ScramServer, Step, UserSource,
 };
 pub use self::claim_values::ClaimAttribute;
 pub use self::expression::{Expression, ExpressionError};

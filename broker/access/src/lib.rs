@@ -26,8 +26,8 @@ pub use acl::{
 pub use authn::{
     Attempt, AttributeRules, Authenticator, BackoffSettings, Chain, Check, Checks, ClaimAttribute,
     Decider, Expression, ExpressionError, Fingerprint, FingerprintKey, FormulaError, Link,
-    LoginBackoff, Passwords, Progress, Reservation, ScramServer, Step, TokenSettings, Tokens,
-    UserSource,
+    LoginBackoff, MountAttributes, Passwords, Progress, Reservation, ScramServer, Step,
+    TokenSettings, Tokens, UserSource,
 };
 pub use backend::{
     Answer, Attributes, BackendId, BackendQuery, Breaker, Comparison, Dialect, HttpRequest,

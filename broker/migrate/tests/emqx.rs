@@ -179,6 +179,7 @@ fn flat_backends_are_nested_with_their_secrets() {
     result.assert_has(&json!({
         "authentication.0": {"mechanism": "password_based", "backend": "http", "questions": {"timeout": "3s"},
             "http": {"method": "post", "url": "http://127.0.0.1:9/a", "ask_without_password": true},
+            "allow_mountpoint_attrs": true,
             "precondition": "clientid ~ '(?s:.*)(?:^gw)(?s:.*)'"},
         "authentication.1.database": {"server": "db", "name": "mqtt", "password": "p$w",
             "query": "SELECT password_hash FROM u WHERE name = ${username}"},

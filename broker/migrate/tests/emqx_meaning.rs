@@ -170,6 +170,7 @@ fn a_listener_that_requires_a_user_name_admits_nobody_without_one() {
 fn tokens_allow_no_more_than_in_emqx() {
     let result = emqx(&format!("authentication = [{{{TOKEN}}}]")).unwrap();
     result.assert_has(&json!({"authentication.0.deny_unlisted_topics": true, "authentication.0.nbf_leeway": "0s"}));
+    result.assert_has(&json!({"authentication.0.allow_mountpoint_attrs": true}));
     let lasting = format!("authentication = [{{{TOKEN}, disconnect_after_expire = false}}]");
     assert_fails(emqx(&lasting), "authentication[0].disconnect_after_expire");
 }

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow, bail};
 use broker_access::{
     Anonymous, AttributeRules, Authenticator, BackoffSettings, Bans, Chain, Check, Checks, Effect,
-    Expression, Filtering, KeyError, Link, Passwords, Policy, PolicySettings, Purpose, TokenKey,
-    TokenSettings, Tokens, UserKey, UserSource, Users,
+    Expression, Filtering, KeyError, Link, MountAttributes, Passwords, Policy, PolicySettings,
+    Purpose, TokenKey, TokenSettings, Tokens, UserKey, UserSource, Users,
 };
 use broker_backends::Backends;
 use broker_config::value::{
@@ -202,6 +202,12 @@ fn link(
         precondition: precondition(&config.precondition, attributes)
             .with_context(|| format!("`{path}.precondition`"))?,
         listeners: listeners.map(|name| name.as_str().into()).collect(),
+        mount_attributes: if config.allow_mountpoint_attrs {
+            let tenant = attributes.tenant().into();
+            MountAttributes::Allowed { tenant }
+        } else {
+            MountAttributes::Denied
+        },
         authenticator: if config.mechanism == Mechanism::Cinfo {
             Authenticator::Checks(checks(path, config, attributes)?)
         } else {

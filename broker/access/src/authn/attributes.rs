@@ -24,6 +24,8 @@ pub struct AttributeRules {
     references: Vec<Box<str>>,
     /// The attributes that JWT authenticators read.
     claims: Vec<ClaimAttribute>,
+    /// The attribute that holds the tenant, or an empty string.
+    tenant: Box<str>,
 }
 
 impl AttributeRules {
@@ -64,9 +66,16 @@ impl AttributeRules {
 
     /// Names the attribute that holds the tenant, after all have been added.
     pub fn set_tenant(&mut self, name: &str) {
+        self.tenant = name.into();
         for attribute in &mut self.claims {
             attribute.is_tenant = *attribute.name == *name;
         }
+    }
+
+    /// The attribute that holds the tenant, or an empty string.
+    #[must_use]
+    pub fn tenant(&self) -> &str {
+        &self.tenant
     }
 
     /// The attributes that are defined with `jwt_values`.

@@ -4,6 +4,7 @@ mod checks;
 mod deciders;
 mod devices;
 mod kinds;
+mod mount_attributes;
 mod passwords;
 mod progress;
 mod scram_server;
@@ -20,6 +21,7 @@ use crate::credentials::{AuthContext, AuthRequest, Outcome, Refusal, UserKey};
 
 pub use checks::{Check, Checks};
 pub use deciders::Decider;
+pub use mount_attributes::MountAttributes;
 pub use passwords::{Passwords, UserSource};
 pub use progress::Progress;
 pub use scram_server::ScramServer;
@@ -51,6 +53,8 @@ pub struct Link {
     /// The listeners that it serves, such as `tcp:default`. If empty, all listeners that no other
     /// entry names.
     pub listeners: Vec<Box<str>>,
+    /// Whether its `client_attrs` can be a whole mount point.
+    pub mount_attributes: MountAttributes,
 }
 
 /// An immutable, ordered list of authenticators.
@@ -151,6 +155,7 @@ impl From<Authenticator> for Link {
             authenticator,
             precondition: None,
             listeners: Vec::new(),
+            mount_attributes: MountAttributes::Denied,
         }
     }
 }
@@ -221,7 +226,8 @@ impl Chain {
         let Step::Done(Ok(grant)) = step else {
             return step;
         };
-        Step::Done(self.enforce_binding(grant, auth, progress, context))
+        let grant = self.check_mount_attributes(grant, progress);
+        Step::Done(grant.and_then(|grant| self.enforce_binding(grant, auth, progress, context)))
     }
 
     fn run_authenticators(

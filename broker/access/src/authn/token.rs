@@ -44,7 +44,7 @@ pub struct TokenSettings {
 
 /// Why a token with a valid signature is refused. Holds no value from the token.
 #[derive(Debug, thiserror::Error)]
-enum ClaimError<'a> {
+pub(super) enum ClaimError<'a> {
     #[error("the token has expired (`exp`)")]
     Expired,
     #[error("the token is not valid yet (`nbf`)")]

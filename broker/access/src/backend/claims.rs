@@ -87,8 +87,8 @@ impl<'a> Claims<'a> {
         Ok(self.flag(name)? && self.read(name, Value::as_bool)? == Some(true))
     }
 
-    /// A grant with the client attributes: `{"client_attrs": {"tenant": "acme"}}`. An empty one is unset, but can be a
-    /// mount point.
+    /// A grant with the client attributes: `{"client_attrs": {"tenant": "acme"}}`. An empty one is unset, and the
+    /// chain refuses it unless it can be a mount point.
     pub(crate) fn grant_with_attributes(self) -> Result<Grant, &'static str> {
         let grant = self.read("client_attrs", |value| {
             let (mut attributes, mut names) = (ClientAttributes::default(), Vec::new());

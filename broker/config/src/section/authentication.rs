@@ -68,6 +68,9 @@ section! {
         acl_claim_name: String = "acl",
         /// If that claim lists topics in `pub`, `sub` and `all`, deny all other topics, as EMQX does. Otherwise the ACL sources decide about them.
         deny_unlisted_topics: bool = "false",
+        /// Let an attribute in the `client_attrs` of a token or an HTTP response be a whole mount point. It may then have several levels,
+        /// or be empty, which gives access to all topics. Otherwise an empty attribute refuses the client.
+        allow_mountpoint_attrs: bool = "false",
         /// Disconnect a client when its token expires.
         disconnect_after_expire: bool = "true",
         /// The server, for `backend = http`.

@@ -104,6 +104,9 @@ fn chain(entries: Vec<Section>, paths: &Paths<'_>, draft: &mut Draft) -> Vec<Ent
         let Some(mut entry) = backend::translate(&kind, entry, paths, draft) else {
             continue;
         };
+        if entry.kind == "jwt" || entry.is_http() {
+            entry.settings["allow_mountpoint_attrs"] = true.into();
+        }
         if let Some(previous) = chain.last().filter(|it| it.is_external()) {
             draft.differs(&previous.name, FAILURE);
         }

@@ -2,6 +2,10 @@
 
 import re
 
+import base64
+import hmac
+import json
+
 import pytest
 
 from backends import Http
@@ -64,13 +68,17 @@ def test_a_service_assigns_a_whole_mount_point_but_a_client_does_not(start, requ
     prefixes = {"device": "teams/acme/", "service": "", "wild": "teams/+/", "system": "$SYS/", "a/b": None}
     users = Http(lambda fields: {"result": "allow", "client_attrs": {"prefix": prefixes[fields["username"]]}})
     request.addfinalizer(users.stop)
-    broker = start(
-        {
-            "authentication": [{"backend": "http", "http": {"url": users.url()}}],
-            "listeners.tcp.default.mountpoint": "${client_attrs.prefix}",
-            "mqtt.client_attrs_init": [{"set_as_attr": "prefix", "expression": "username"}],
-        }
-    )
+    authenticator = {"backend": "http", "http": {"url": users.url()}}
+    settings = {
+        "listeners.tcp.default.mountpoint": "${client_attrs.prefix}",
+        "mqtt.client_attrs_init": [{"set_as_attr": "prefix", "expression": "username"}],
+    }
+    strict = start(settings | {"authentication": [authenticator]})
+    strict.dial().connect(code=NOT_AUTHORIZED, user="device", password=b"p")
+    strict.dial().connect("service", code=SERVER_UNAVAILABLE, user="service", password=b"p")
+    until(lambda: "`client_attrs`" in strict.cli("why", "service").stdout, "the field is named")
+
+    broker = start(settings | {"authentication": [authenticator | {"allow_mountpoint_attrs": True}]})
     service, device = (broker.client(name, user=name, password=b"p") for name in ("service", "device"))
     service.subscribe("teams/+/up")
     device.subscribe("down")
@@ -80,6 +88,25 @@ def test_a_service_assigns_a_whole_mount_point_but_a_client_does_not(start, requ
     assert device.message().topic == "down"
     for name in ("wild", "system", "a/b"):
         broker.dial().connect(code=NOT_AUTHORIZED, user=name, password=b"p")
+
+
+@pytest.mark.parametrize("is_allowed", [False, True])
+def test_an_empty_attribute_of_a_token_needs_the_key_and_is_never_the_tenant(start, is_allowed):
+    secret = "s" * 32
+    authenticator = {"mechanism": "jwt", "secret": secret, "allow_mountpoint_attrs": is_allowed}
+    broker = start({"authentication": [authenticator], "tenants.attribute": "tenant"})
+
+    def encoded(data):
+        return base64.urlsafe_b64encode(data).rstrip(b"=")
+
+    for attributes, is_admitted in [
+        ({"tenant": "acme"}, True),
+        ({"tenant": "acme", "prefix": ""}, is_allowed),
+        ({"tenant": ""}, False),
+    ]:
+        signed = b".".join(encoded(json.dumps(it).encode()) for it in ({"alg": "HS256"}, {"client_attrs": attributes}))
+        token = signed + b"." + encoded(hmac.digest(secret.encode(), signed, "sha256"))
+        broker.dial().connect(code=0 if is_admitted else BAD_USER_NAME_OR_PASSWORD, user="u", password=token)
 
 
 def test_confluent_and_event_hubs_become_kafka_producers(start, tmp_path):

@@ -64,6 +64,12 @@ impl Progress {
         self.has_refreshed_keys = false;
     }
 
+    /// Marks the current backend's answer as unusable because of this field.
+    pub(super) fn reject_field(&mut self, field: &'static str) {
+        self.has_backend_failure = true;
+        self.unusable = Some(crate::ReplyError::Field(field).to_string().into());
+    }
+
     /// Why the authenticator refused the client, for the audit log.
     #[must_use]
     pub fn cause(&self) -> Option<&str> {

@@ -396,10 +396,9 @@ fn database_hashes_are_verified_locally() {
 #[test]
 fn an_authenticator_can_be_for_some_clients_only() {
     let link = |users_: &str, listeners: &[&str], precondition: Option<&str>| Link {
-        name: Box::default(),
-        authenticator: passwords(UserKey::Username, users_),
         precondition: precondition.map(|text| Expression::parse(text).expect("valid")),
         listeners: listeners.iter().map(|name| (*name).into()).collect(),
+        ..passwords(UserKey::Username, users_).into()
     };
     let chain = Chain::from_iter([
         link("alice:$plain$gateway", &[], Some("clientid ~ 'gw-.*'")),
