@@ -149,6 +149,7 @@ fn a_client_without_a_password_does_not_pass_a_password_database() {
     second.assert_has(&json!({"authentication.1.http.ask_without_password": null}));
     for entry in [
         &format!("{{{SERVICE}, body.id = \"${{clientid}}\"}}"),
+        &format!("{{{TOKEN}, from = username}}"),
         "{mechanism = cinfo, checks = [{is_match = \"str_eq(clientid, 'a')\", result = allow}]}",
     ] {
         assert_fails(chain([USERS, entry]), "move it before `authentication[0]`");

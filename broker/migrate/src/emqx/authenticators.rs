@@ -137,7 +137,8 @@ fn without_password(entry: &mut Entry, gate: Option<&Entry>, draft: &mut Draft) 
             "it is never asked about clients without a password, because EMQX refuses those that reach `{gate}`"
         );
         draft.note(&entry.name, &how);
-    } else if is_service || has_allow_check(&entry.settings) {
+    } else if is_service || has_allow_check(&entry.settings) || entry.settings["from"] == "username"
+    {
         let why = format!(
             "it could admit clients without a password, which EMQX refuses at `{gate}`. To admit them, move it before `{gate}`"
         );
