@@ -112,7 +112,11 @@ impl Cutover {
         }
         drop(connection);
         if let Some(emqx) = &self.emqx {
-            version::check(emqx, report)?;
+            for name in version::check(emqx)? {
+                report.progress(format!(
+"warning: EMQX's node {name} is stopped, so its sessions and delayed messages are not copied"
+))?;
+            }
             if !self.bridge.exists {
                 delayed::warn(emqx, report)?;
             }
@@ -188,7 +192,10 @@ impl Cutover {
 
     fn compare_settings(&self, report: &mut Report<'_>) -> Result<(), CliError> {
         if let Some(emqx) = &self.emqx {
-            version::check(emqx, report)?;
+            for name in version::check(emqx)? {
+                let why = "Stopped nodes of EMQX, whose sessions and delayed messages cannot be read; start or remove them";
+                report.problem(why, name);
+            }
         }
         report.progress("Checking the bridge")?;
         self.bridge.check(self.emqx.as_ref(), report)?;

@@ -244,10 +244,14 @@ def test_an_emqx_before_5_6_is_refused_before_any_change(broker, emqx):
     for node["version"] in ("5.0.26-g1a2b3c", "5.5.1"):
         errors = cutover(broker, "start", *emqx.where, "--update-rules", code=1)[1]
         assert f"old runs EMQX {node['version']}" in errors and "5.6" in errors
+    for node["version"] in (None, "unknown"):
+        assert "old reports the version" in cutover(broker, "start", *emqx.where, "--update-rules", code=1)[1]
     assert rules[0]["sql"] == 'SELECT * FROM "t"' and ok(broker, "GET", "/connectors") == []
     emqx.plain["/nodes"].append({"node": "down", "node_status": "stopped"})
     node["version"] = "5.6.0"
     assert "node down is stopped" in cutover(broker, "start", *emqx.where, "--update-rules")[1]
+    for step in ("verify", "finish"):
+        assert "down" in cutover(broker, step, *emqx.where, code=1)[0]
     node["version"] = "5.5.1"
     for step in (["verify"], ["finish", "--force"]):
         assert "5.6" in cutover(broker, step[0], *emqx.where, *step[1:], code=1)[1]
