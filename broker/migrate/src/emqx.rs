@@ -128,12 +128,7 @@ pub fn from_emqx(input: &EmqxInput<'_>) -> Result<Migration, MigrationError> {
     let scopes = listeners::translate(&mut root, &paths, &mut draft);
     let authenticators = authenticators::translate(&mut root, scopes, &paths, &mut draft);
     let authorization = root.take_section("authorization");
-    let acl = access::translate(
-        authorization,
-        authenticators.verify_names,
-        &paths,
-        &mut draft,
-    );
+    let acl = access::translate(authorization, &authenticators, &paths, &mut draft);
     protocol(&mut root, &mut draft);
     operating::log(root.take_section("log"), &mut draft);
     operating::dashboard(root.take_section("dashboard"), &paths, &mut draft);

@@ -61,6 +61,11 @@ fn a_token_as_user_name_stops_if_anything_reads_the_name() {
     }
     let result = emqx(&login).unwrap();
     result.assert_notes(&["differs: authentication[0].from:"]);
+    let allows_dashboard = |result: &Translated| {
+        let rules = result.at("authorization.sources.0.rules");
+        rules.as_str().unwrap().contains("allow user dashboard")
+    };
+    assert!(!allows_dashboard(&result) && allows_dashboard(&emqx("# Defaults").unwrap()));
 }
 
 #[test]
@@ -127,9 +132,12 @@ fn a_denial_for_a_name_that_is_not_authenticated_is_never_lost() {
         assert_eq!(file.is_ok(), is_verified, "{login}");
         let service = format!("{login}authorization.sources = [{ACL_SERVICE}]\n");
         assert_eq!(emqx(&service).is_ok(), is_verified, "{login}");
-        let closed = emqx(&format!("{service}authorization.no_match = deny")).unwrap();
+        let closed = emqx(&format!("{service}authorization.no_match = deny"));
+        assert_eq!(closed.is_ok(), is_verified, "{login}");
+        let built_in = "authorization { no_match = deny, sources = [{type = built_in_database}] }";
+        let notes = emqx(&format!("{login}{built_in}")).unwrap().notes;
         assert_eq!(
-            closed.notes.contains("an empty name"),
+            notes.contains("neither allow nor deny"),
             !is_verified,
             "{login}"
         );
@@ -317,15 +325,33 @@ fn chains_do_not_come_to_share_their_built_in_users() {
 #[test]
 fn clients_of_a_proxy_do_not_get_the_rules_of_its_address() {
     let local = json!(["127.0.0.0/8", "::1"]);
-    for (who, trusted, has_note) in [
-        ("{ipaddr, \"127.0.0.1\"}", &local, false),
-        ("{ipaddr, \"10.0.0.0/8\"}", &local, true),
-        ("{client, \"c\"}", &json!(null), false),
+    for (who, trusted) in [
+        ("{ipaddr, \"127.0.0.1\"}", &local),
+        ("{client, \"c\"}", &json!(null)),
     ] {
         let result = with_acl("# Defaults", &format!("{{allow, {who}, all, [\"#\"]}}.")).unwrap();
         result.assert_has(&json!({"listeners.ws.default.trusted_proxies": trusted}));
-        assert_eq!(result.notes.contains("X-Forwarded-For"), has_note, "{who}");
+        assert!(!result.notes.contains("X-Forwarded-For"), "{who}");
     }
+    for effect in ["allow", "deny"] {
+        let acl = format!("{{{effect}, {{ipaddr, \"10.0.0.0/8\"}}, all, [\"#\"]}}.");
+        assert_fails(
+            with_acl("# Defaults", &acl),
+            "listeners.ws.default: ACL rules name addresses",
+        );
+        assert!(with_acl("listeners.ws.default.enable = false", &acl).is_ok());
+        let listed = with_acl(
+            "listeners.ws.default.trusted_proxies = [\"10.1.1.1\"]",
+            &acl,
+        );
+        listed
+            .unwrap()
+            .assert_has(&json!({"listeners.ws.default.trusted_proxies": ["10.1.1.1"]}));
+    }
+    let sent = emqx(&format!(
+        "authentication = [{{{SERVICE}, body.ip = \"${{peerhost}}\"}}]"
+    ));
+    assert!(sent.unwrap().notes.contains("X-Forwarded-For"));
 }
 
 #[test]

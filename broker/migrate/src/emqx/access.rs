@@ -6,6 +6,7 @@ use broker_access::{Effect, rules_of_emqx};
 use serde_json::json;
 
 use super::acl::{Acl, Source};
+use super::authenticators::Authenticators;
 use super::backend::{self, Entry, enabled};
 use super::load::Paths;
 use super::syntax::read;
@@ -40,17 +41,25 @@ const FILTERED: &str = "a wider subscription does not receive the topics that a 
 
 const DATABASE_DENY: &str = "a rule that denies topics also refuses every wider subscription";
 
-/// Translates `authorization`. `verifies_names` tells whether every client's user name is authenticated.
+/// Translates `authorization`.
 pub(super) fn translate(
     mut section: Section,
-    verifies_names: bool,
+    authenticators: &Authenticators,
     paths: &Paths<'_>,
     draft: &mut Draft,
 ) -> Acl {
     let has_no_match = section.has("no_match");
     section.set_default("no_match", "allow");
+    let mut sources = sources(&mut section, authenticators.verify_names, paths, draft);
+    let mut entries = authenticators.entries.iter();
+    if entries.any(|it| it.settings["from"] == "username") {
+        sources = sources
+            .into_iter()
+            .map(Source::without_dashboard_rule)
+            .collect();
+    }
     let acl = Acl {
-        sources: sources(&mut section, verifies_names, paths, draft),
+        sources,
         no_match: if section.get("no_match") == "allow" {
             Effect::Allow
         } else {

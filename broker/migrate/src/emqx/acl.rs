@@ -30,6 +30,24 @@ impl Source {
         }
     }
 
+    /// Removes the rule that EMQX installs for the user `dashboard`.
+    pub(super) fn without_dashboard_rule(mut self) -> Self {
+        let is_dashboard = |rule: &AclRule| rule.effect == Effect::Allow && is_stock(rule);
+        if !self.has_rule(is_dashboard) {
+            return self;
+        }
+        let rules = text(&self.entry.settings["rules"]);
+        let lines = rules.lines().map(|line| {
+            if parse_rules(line).is_ok_and(|rules| rules.iter().any(is_dashboard)) {
+                "# The rule for `dashboard` is left out: it would match a token's `sub`."
+            } else {
+                line
+            }
+        });
+        self.entry.settings["rules"] = lines.collect::<Vec<_>>().join("\n").into();
+        Self::new(self.entry)
+    }
+
     /// Whether a rule of a file satisfies `predicate`.
     pub(super) fn has_rule(&self, predicate: impl Fn(&AclRule) -> bool) -> bool {
         self.rules.iter().flatten().any(predicate)

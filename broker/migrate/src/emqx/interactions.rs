@@ -12,7 +12,7 @@ use crate::draft::Draft;
 use crate::section::{Section, text};
 
 const TOKEN_AS_NAME: &str = "with `from = username`, the token's claim `sub` becomes the user name, where EMQX keeps the \
-    token. Rules for user names, such as EMQX's for `dashboard`, match `sub`, and events show it";
+    token. Events show `sub`, and EMQX's ACL rule for the user `dashboard` is left out, because it would match `sub`";
 
 const UNAUTHENTICATED_DENY: &str = "denies a user name, but some listener does not authenticate names, and Skein \
     would not apply the rule there. Authenticate names (for JWT, with `verify_claims`), or deny by client ID or address";
@@ -35,7 +35,11 @@ const MOUNT_VALUES: &str = "a client is refused if it lacks an attribute, or if 
 const ATTRIBUTE_LIMITS: &str = "it uses attributes, of which a client can have 16 with up to 256 bytes each. A client is \
     refused if its backend or token gives it more";
 
-const FORWARDED: &str = "rules or backends use the client's address, and Skein takes it from `X-Forwarded-For` only for a \
+const FORWARDED_RULES: &str = "ACL rules name addresses, and Skein trusts `X-Forwarded-For` only from listed proxies, so the \
+    clients of another proxy would get the rules of its address. Add `trusted_proxies = [...]` with your proxies to this \
+    listener, or `trusted_proxies = [\"127.0.0.1\"]` if there is none, or disable the listener";
+
+const FORWARDED: &str = "backends use the client's address, and Skein takes it from `X-Forwarded-For` only for a \
     proxy on this machine. Add other proxies to `trusted_proxies`, or their clients get what the proxy's address is allowed";
 
 /// The translated settings that bear on a client's identity and topics.
@@ -139,7 +143,13 @@ impl<'a> Interactions<'a> {
             if source.rules.is_some() || !(source.uses_username() || by_attribute) {
                 continue;
             }
-            if self.acl.can_decide(index + 1, Effect::Allow) {
+            if source.entry.is_http() {
+                let why = format!(
+                    "{UNAUTHENTICATED_LOOKUP}, so this service would get an empty name, and could allow what it denies a user. \
+                     Authenticate names (for JWT, with `verify_claims`), or leave the name out of the request"
+                );
+                draft.error(name, &why);
+            } else if self.acl.can_decide(index + 1, Effect::Allow) {
                 let why = format!(
                     "{UNAUTHENTICATED_LOOKUP}, so a later source or `no_match` could allow what this one denies a user. \
                      Authenticate names (for JWT, with `verify_claims`), or make it the last source, with `no_match = deny`"
@@ -147,7 +157,7 @@ impl<'a> Interactions<'a> {
                 draft.error(name, &why);
             } else {
                 let how = format!(
-                    "{UNAUTHENTICATED_LOOKUP}: rules for users neither allow nor deny there, and an HTTP service gets an empty name"
+                    "{UNAUTHENTICATED_LOOKUP}: rules for users neither allow nor deny there"
                 );
                 draft.differs(name, &how);
             }
@@ -288,9 +298,8 @@ impl<'a> Interactions<'a> {
             .iter()
             .map(|it| &it.entry)
             .chain(&self.authenticators.entries);
-        let uses_remote = has_address(|is_local| !is_local)
-            || entries.any(|it| text(&it.settings).contains("peerhost"));
-        if !uses_remote && !has_address(|is_local| is_local) {
+        let is_sent = entries.any(|it| text(&it.settings).contains("peerhost"));
+        if !is_sent && !has_address(|_| true) {
             return;
         }
         for kind in ["ws", "wss"] {
@@ -305,7 +314,9 @@ impl<'a> Interactions<'a> {
                     ["127.0.0.0/8", "::1"],
                     &key,
                 );
-                if uses_remote {
+                if has_address(|is_local| !is_local) {
+                    draft.error(&key, FORWARDED_RULES);
+                } else if is_sent {
                     draft.differs(&key, FORWARDED);
                 }
             }

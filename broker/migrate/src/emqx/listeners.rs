@@ -28,6 +28,8 @@ const DELETED: &str = "marked_for_deletion";
 #[rustfmt::skip]
 const LISTENER: &[Row] = &[
     ("enable enable_authn mountpoint zone proxy_protocol", Keep),
+    // Not a key of EMQX: the operator adds it where an error asks for it.
+    ("trusted_proxies", Keep),
     ("bind", KeepAs(address)),
     ("access_rules", KeepAs(access_rules)),
     ("max_connections", KeepAs(unlimited)),
@@ -215,7 +217,7 @@ impl Listeners<'_> {
             return draft.dropped(&key, "it is disabled");
         }
         let has_proxy = flag(listener.get("proxy_protocol")) == Some(true);
-        if has_proxy {
+        if has_proxy && !listener.has("trusted_proxies") {
             let from = listener.key("proxy_protocol");
             let everybody = json!(["0.0.0.0/0", "::/0"]);
             draft.set(&listener.key("trusted_proxies"), everybody, &from);
