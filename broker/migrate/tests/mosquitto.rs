@@ -189,6 +189,21 @@ fn an_option_before_the_first_listener_can_open_the_default_one() {
             "note: max_connections:",
         ),
         (
+            "max_connections 5\nlistener 1\nallow_anonymous true",
+            "127.0.0.1:1883",
+            "differs: max_connections:",
+        ),
+        (
+            &format!("{own}allow_anonymous true\nlistener 1"),
+            "127.0.0.1:1883",
+            "differs: password_file:",
+        ),
+        (
+            "port 1883\nmax_connections 5\nallow_anonymous true\nlistener 1",
+            "0.0.0.0:1883",
+            "differs: listener 1883:",
+        ),
+        (
             "max_connections -1\nlistener 1",
             "0.0.0.0:1",
             "dropped: max_connections:",

@@ -69,7 +69,9 @@ fn take_listeners(options: &mut Options, draft: &mut Draft) -> (Vec<Section>, bo
     let mut all = core::mem::take(&mut options.listeners);
     let mut default = core::mem::take(&mut options.default_listener);
     let is_named = default.has("port") || default.has("bind_address");
-    let is_opened = is_named || is_opened_by_option(&default, &all, draft);
+    let anonymous = [&default, &options.security].map(|it| flag(it.get("allow_anonymous")));
+    let is_anonymous = anonymous[0].or(anonymous[1]) == Some(true);
+    let is_opened = is_named || is_opened_by_option(&default, &all, is_anonymous, draft);
     // Without a listener, Mosquitto serves only its own machine, and admits anonymous clients.
     let is_local = !is_opened && all.is_empty();
     if !is_opened && !is_local {
@@ -82,6 +84,8 @@ fn take_listeners(options: &mut Options, draft: &mut Draft) -> (Vec<Section>, bo
         let how = "there is none, so Skein binds only 127.0.0.1, and applies the listener options there. \
             Mosquitto also binds ::1, or with such options all addresses up to version 2.0.11";
         draft.differs("listener", how);
+    }
+    if is_local || is_anonymous && !is_named {
         host = Some("127.0.0.1".to_owned());
     }
     let port = default.take_text("port");
@@ -91,8 +95,13 @@ fn take_listeners(options: &mut Options, draft: &mut Draft) -> (Vec<Section>, bo
     (all, is_local)
 }
 
-/// Whether an option before the first `listener` opens the default listener on all addresses.
-fn is_opened_by_option(default: &Section, others: &[Section], draft: &mut Draft) -> bool {
+/// Whether an option before the first `listener` opens the default listener.
+fn is_opened_by_option(
+    default: &Section,
+    others: &[Section],
+    is_anonymous: bool,
+    draft: &mut Draft,
+) -> bool {
     let is_changed = |name: &&str| {
         let value = text(default.get(name));
         let unchanged = OPENING_DEFAULTS.contains(&(*name, value.as_str()));
@@ -103,8 +112,7 @@ fn is_opened_by_option(default: &Section, others: &[Section], draft: &mut Draft)
     };
     if others.is_empty() {
         // Versions of Mosquitto differ here, so the network is served only if it must log in.
-        let needs_login =
-            default.has("password_file") && flag(default.get("allow_anonymous")) != Some(true);
+        let needs_login = default.has("password_file") && !is_anonymous;
         if needs_login {
             let how = "without a `listener`, port 1883 is opened on all addresses, as by Mosquitto up to 2.0.11. \
                 Later versions serve only their own machine: for that, bind 127.0.0.1";
@@ -117,8 +125,14 @@ fn is_opened_by_option(default: &Section, others: &[Section], draft: &mut Draft)
     if others.iter().any(has_port) {
         return false;
     }
-    let why = "it precedes the first `listener`, and so opens port 1883 on all addresses, as in Mosquitto";
-    draft.note(option, why);
+    if is_anonymous {
+        let how = "it precedes the first `listener`, so Mosquitto opens port 1883 on all addresses. That needs no login, \
+            so Skein binds only 127.0.0.1: to serve the network, write `port 1883` beside it";
+        draft.differs(option, how);
+    } else {
+        let why = "it precedes the first `listener`, and so opens port 1883 on all addresses, as in Mosquitto";
+        draft.note(option, why);
+    }
     true
 }
 

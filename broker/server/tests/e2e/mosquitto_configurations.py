@@ -43,6 +43,8 @@ class Listener:
     is_mounted: bool = False
     # Mosquitto admits anonymous clients there although `allow_anonymous` is not set.
     is_open_by_default: bool = False
+    # Only an option opens it, and it needs no login, so Skein binds it to loopback.
+    is_kept_local: bool = False
 
 
 @dataclass
@@ -83,7 +85,8 @@ class Access:
             # Most versions ignore `false` here.
             security.allow_anonymous = None
         is_open = security.allow_anonymous is None and bool(not shared or (not option and security.password_file))
-        self.listeners.append(Listener(PORTS[0], security, is_open_by_default=is_open))
+        is_local = option.startswith("max_connections") and security.allow_anonymous is True
+        self.listeners.append(Listener(PORTS[0], security, is_open_by_default=is_open, is_kept_local=is_local))
         return [option, *([] if shared else security.lines())]
 
     def listener(self, port: int, shared: Security | None) -> list[str]:

@@ -165,6 +165,9 @@ def compare_access(seed, folder, is_old):
         expected = observe_access(case)
         with translation(original, folder) as (_, summary):
             found = observe_access(case)
+        if case.listeners[0].is_kept_local:
+            assert expected["bound", drawn.PORTS[0]] == [HOST, drawn.REMOTE] and "differs: max_connections:" in summary
+            expected["bound", drawn.PORTS[0]] = [HOST]
         differences = {key: (it, found.get(key)) for key, it in expected.items() if found.get(key) != it}
         assert not differences
         for listener in case.listeners:
