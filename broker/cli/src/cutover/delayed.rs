@@ -1,4 +1,4 @@
-//! Copies EMQX's delayed messages, and finds those that its API withholds.
+//! Copies EMQX's delayed messages, and finds those that its API does not return.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,21 +16,21 @@ const TOLERANCE_MS: u64 = 2000;
 /// What EMQX returns in place of a payload above 2,048 bytes.
 const TOO_LARGE: &str = "PAYLOAD_TOO_LARGE";
 
-const WITHHELD: &str = "Delayed messages that EMQX's API withholds, as it does above 2,048 bytes; \
+const UNREADABLE: &str = "Delayed messages that EMQX's API does not return, such as those above 2,048 bytes; \
     wait until they are due, or publish them again in Skein and delete them in EMQX";
 
 /// Announces what `finish` could not copy now. It is no reason to stop: what becomes due crosses the bridge.
 pub(super) fn warn(emqx: &Emqx, report: &mut Report<'_>) -> Result<(), CliError> {
     match read_each(emqx, report, |_, _| Ok(()))?.len() {
         0 => Ok(()),
-        count => report.progress(format!("warning: {WITHHELD}. `verify` lists all {count}")),
+        count => report.progress(format!("warning: {UNREADABLE}. `verify` lists all {count}")),
     }
 }
 
 /// Reports what [`copy`] could not read.
 pub(super) fn check(emqx: &Emqx, report: &mut Report<'_>) -> Result<(), CliError> {
     for subject in read_each(emqx, report, |_, _| Ok(()))? {
-        report.problem(WITHHELD, subject);
+        report.problem(UNREADABLE, subject);
     }
     Ok(())
 }
@@ -42,7 +42,7 @@ pub(super) fn copy(emqx: &Emqx, skein: &Broker, report: &mut Report<'_>) -> Resu
     for row in rows(skein, PATH, &[("payload", "true")])? {
         present.entry(content(&row)).or_default().push(due_ms(&row));
     }
-    let withheld = read_each(emqx, report, |row, report| {
+    let unreadable = read_each(emqx, report, |row, report| {
         let (topic, second) = (text(&row["topic"]), due_ms(row).div_ceil(1000));
         let times = present.entry(content(row)).or_default();
         let near = times
@@ -65,8 +65,8 @@ pub(super) fn copy(emqx: &Emqx, skein: &Broker, report: &mut Report<'_>) -> Resu
         }
         Ok(())
     })?;
-    for subject in withheld {
-        report.problem(WITHHELD, subject);
+    for subject in unreadable {
+        report.problem(UNREADABLE, subject);
     }
     Ok(())
 }
@@ -82,7 +82,7 @@ fn read_each(
     // Within a second, the order stays.
     waiting.sort_by_key(|row| (core::cmp::Reverse(due_ms(row).div_ceil(1000)), due_ms(row)));
     report.count("delayed_messages", waiting.len());
-    let (mut withheld, mut missing) = (Vec::new(), BTreeSet::new());
+    let (mut unreadable, mut missing) = (Vec::new(), BTreeSet::new());
     for (index, row) in waiting.iter().enumerate() {
         if index % 1000 == 0 {
             report.progress(format!(
@@ -95,7 +95,7 @@ fn read_each(
             Some(row) if row["payload"].as_str().is_some_and(|it| it != TOO_LARGE) => {
                 each(&row, report)?;
             }
-            Some(_) => withheld.push(describe(row)),
+            Some(_) => unreadable.push(describe(row)),
             None => _ = missing.insert(row["msgid"].to_string()),
         }
     }
@@ -103,9 +103,9 @@ fn read_each(
         // Only those that have also left the list were published or deleted.
         let mut listed = emqx.list(PATH, &["msgid"])?;
         listed.retain(|row| missing.contains(&row["msgid"].to_string()));
-        withheld.extend(listed.iter().map(describe));
+        unreadable.extend(listed.iter().map(describe));
     }
-    Ok(withheld)
+    Ok(unreadable)
 }
 
 fn describe(row: &Value) -> String {

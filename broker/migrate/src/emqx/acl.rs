@@ -6,7 +6,7 @@ use super::backend::Entry;
 use crate::section::text;
 
 /// The filters that the `acl.conf` of a new EMQX denies.
-const STOCK_DENIALS: [&str; 3] = ["$SYS/#", "eq #", "eq +/#"];
+const DEFAULT_DENIALS: [&str; 3] = ["$SYS/#", "eq #", "eq +/#"];
 
 /// An ACL source.
 pub(super) struct Source {
@@ -32,7 +32,7 @@ impl Source {
 
     /// Removes the rule that EMQX installs for the user `dashboard`.
     pub(super) fn without_dashboard_rule(mut self) -> Self {
-        let is_dashboard = |rule: &AclRule| rule.effect == Effect::Allow && is_stock(rule);
+        let is_dashboard = |rule: &AclRule| rule.effect == Effect::Allow && is_default_rule(rule);
         if !self.has_rule(is_dashboard) {
             return self;
         }
@@ -57,7 +57,7 @@ impl Source {
     pub(super) fn uses_username(&self) -> bool {
         self.entry.kind == "built_in_database"
             || self.entry.uses("${username}")
-            || self.has_rule(|rule| is_by_user(rule) && !is_stock(rule))
+            || self.has_rule(|rule| is_by_user(rule) && !is_default_rule(rule))
     }
 }
 
@@ -69,7 +69,7 @@ impl Acl {
 
     /// Whether it can deny more than the `acl.conf` of a new EMQX.
     pub(super) fn is_restrictive(&self) -> bool {
-        let restricts = |rule: &AclRule| rule.effect == Effect::Deny && !is_stock(rule);
+        let restricts = |rule: &AclRule| rule.effect == Effect::Deny && !is_default_rule(rule);
         self.can_reach(0, restricts, Effect::Deny)
     }
 
@@ -107,15 +107,15 @@ fn is_catch_all(rule: &AclRule) -> bool {
 }
 
 /// Whether a rule is one of the two about `$SYS/#` that EMQX installs.
-fn is_stock(rule: &AclRule) -> bool {
-    let is_for_stock_clients = match (rule.effect, rule.conditions.as_slice()) {
+fn is_default_rule(rule: &AclRule) -> bool {
+    let is_for_default_clients = match (rule.effect, rule.conditions.as_slice()) {
         (Effect::Allow, [Condition::User(names)]) => names.contains("dashboard"),
         (Effect::Deny, []) => true,
         (Effect::Allow | Effect::Deny, _) => false,
     };
     let mut topics = rule.topics.iter().map(ToString::to_string);
-    is_for_stock_clients
+    is_for_default_clients
         && !rule.actions.publish
         && !rule.topics.is_empty()
-        && topics.all(|it| STOCK_DENIALS.contains(&it.as_str()))
+        && topics.all(|it| DEFAULT_DENIALS.contains(&it.as_str()))
 }

@@ -110,8 +110,8 @@ fn chain(entries: Vec<Section>, paths: &Paths<'_>, draft: &mut Draft) -> Vec<Ent
         if let Some(previous) = chain.last().filter(|it| it.is_external()) {
             draft.differs(&previous.name, FAILURE);
         }
-        let gate = chain.iter().find(|it| requires_password(it));
-        without_password(&mut entry, gate, draft);
+        let password_database = chain.iter().find(|it| requires_password(it));
+        without_password(&mut entry, password_database, draft);
         chain.push(entry);
     }
     chain
@@ -122,10 +122,11 @@ fn requires_password(entry: &Entry) -> bool {
     entry.kind.starts_with("password_based:") && !entry.is_http()
 }
 
-/// Lets `entry` decide about clients without a password only if it does in EMQX, where `gate` refuses them earlier.
-fn without_password(entry: &mut Entry, gate: Option<&Entry>, draft: &mut Draft) {
+/// Lets `entry` decide about clients without a password only if it does in EMQX, where `password_database`
+/// refuses them earlier.
+fn without_password(entry: &mut Entry, password_database: Option<&Entry>, draft: &mut Draft) {
     let is_service = entry.kind == "password_based:http";
-    let Some(Entry { name: gate, .. }) = gate else {
+    let Some(Entry { name, .. }) = password_database else {
         if is_service {
             entry.settings["http"]["ask_without_password"] = true.into();
             draft.note(&entry.name, ASKS_WITHOUT_PASSWORD);
@@ -134,13 +135,13 @@ fn without_password(entry: &mut Entry, gate: Option<&Entry>, draft: &mut Draft) 
     };
     if is_service && (entry.uses("${password}") || entry.has_default_body()) {
         let how = format!(
-            "it is never asked about clients without a password, because EMQX refuses those that reach `{gate}`"
+            "it is never asked about clients without a password, because EMQX refuses those that reach `{name}`"
         );
         draft.note(&entry.name, &how);
     } else if is_service || has_allow_check(&entry.settings) || entry.settings["from"] == "username"
     {
         let why = format!(
-            "it could admit clients without a password, which EMQX refuses at `{gate}`. To admit them, move it before `{gate}`"
+            "it could admit clients without a password, which EMQX refuses at `{name}`. To admit them, move it before `{name}`"
         );
         draft.error(&entry.name, &why);
     }

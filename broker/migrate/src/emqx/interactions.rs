@@ -284,7 +284,7 @@ impl<'a> Interactions<'a> {
         }
     }
 
-    /// EMQX believes every `X-Forwarded-For`. Without it, all clients of a local proxy would match rules for 127.0.0.1.
+    /// EMQX trusts every `X-Forwarded-For`. Without it, all clients of a local proxy would match rules for 127.0.0.1.
     fn forwarded_addresses(&self, draft: &mut Draft) {
         let sources = &self.acl.sources;
         let has_address = |is_wanted: fn(bool) -> bool| {

@@ -32,14 +32,14 @@ const SECURITY: &[Row] = &[
 
 const DEFAULT_PORT: &str = "1883";
 
-/// The options for which Mosquitto opens the default listener, unless they have one of [`OPENING_DEFAULTS`].
-const OPENING: &str = "allow_zero_length_clientid auth_plugin bind_interface cafile capath certfile ciphers \
+/// The options for which Mosquitto opens the default listener, unless they have one of [`DEFAULT_VALUES`].
+const DEFAULT_LISTENER_OPTIONS: &str = "allow_zero_length_clientid auth_plugin bind_interface cafile capath certfile ciphers \
     ciphers_tls1.3 crlfile dhparamfile keyfile max_connections max_qos maximum_qos mount_point password_file plugin \
     protocol psk_file psk_hint require_certificate socket_domain tls_engine tls_engine_kpass_sha1 tls_keyform \
     use_identity_as_username use_subject_as_username use_username_as_clientid";
 
 #[rustfmt::skip]
-const OPENING_DEFAULTS: &[(&str, &str)] = &[
+const DEFAULT_VALUES: &[(&str, &str)] = &[
     ("allow_zero_length_clientid", "true"), ("max_connections", "-1"), ("max_qos", "2"), ("maximum_qos", "2"),
     ("protocol", "mqtt"), ("require_certificate", "false"), ("tls_keyform", "pem"), ("use_identity_as_username", "false"),
     ("use_subject_as_username", "false"), ("use_username_as_clientid", "false"),
@@ -104,10 +104,10 @@ fn is_opened_by_option(
 ) -> bool {
     let is_changed = |name: &&str| {
         let value = text(default.get(name));
-        let unchanged = OPENING_DEFAULTS.contains(&(*name, value.as_str()));
+        let unchanged = DEFAULT_VALUES.contains(&(*name, value.as_str()));
         default.has(name) && !unchanged
     };
-    let Some(option) = OPENING.split_whitespace().find(is_changed) else {
+    let Some(option) = DEFAULT_LISTENER_OPTIONS.split_whitespace().find(is_changed) else {
         return false;
     };
     if others.is_empty() {

@@ -257,7 +257,7 @@ def test_an_emqx_before_5_6_is_refused_before_any_change(broker, emqx):
         assert "5.6" in cutover(broker, step[0], *emqx.where, *step[1:], code=1)[1]
 
 
-def test_a_withheld_delayed_message_is_named_before_any_is_copied(broker, emqx):
+def test_an_unreadable_delayed_message_is_named_before_any_is_copied(broker, emqx):
     due = hours_from_now(1)
     for name in ("small", "large", "hidden"):
         row = message(name, name.encode()) | {"msgid": name, "node": "n", "expected_at": due}
@@ -267,11 +267,11 @@ def test_a_withheld_delayed_message_is_named_before_any_is_copied(broker, emqx):
     del emqx.plain["/mqtt/delayed/messages/n/hidden"]
     progress = cutover(broker, "start", *emqx.where)[1]
     assert progress.index("2,048 bytes") < progress.index("Connecting the bridge")
-    withheld = [f"hidden at {due}", f"large at {due}"]
+    unreadable = [f"hidden at {due}", f"large at {due}"]
     for step in ("verify", "finish"):
-        assert cutover(broker, step, *emqx.where, code=1)[0] == withheld
+        assert cutover(broker, step, *emqx.where, code=1)[0] == unreadable
     assert ok(broker, "GET", "/mqtt/delayed/messages")["data"] == []
-    assert cutover(broker, "finish", *emqx.where, "--force")[0] == withheld
+    assert cutover(broker, "finish", *emqx.where, "--force")[0] == unreadable
     assert [it["topic"] for it in ok(broker, "GET", "/mqtt/delayed/messages")["data"]] == ["small"]
 
 
