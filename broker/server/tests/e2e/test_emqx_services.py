@@ -1,10 +1,9 @@
 """HTTP services and hosted Kafka settings that were written for EMQX."""
 
-import re
-
 import base64
 import hmac
 import json
+import re
 
 import pytest
 
@@ -95,6 +94,8 @@ def test_an_empty_attribute_of_a_token_needs_the_key_and_is_never_the_tenant(sta
     secret = "s" * 32
     authenticator = {"mechanism": "jwt", "secret": secret, "allow_mountpoint_attrs": is_allowed}
     broker = start({"authentication": [authenticator], "tenants.attribute": "tenant"})
+    broker.expect_log("jwt_audience_unchecked")
+    broker.expect_log("tenants_not_isolated")
 
     def encoded(data):
         return base64.urlsafe_b64encode(data).rstrip(b"=")

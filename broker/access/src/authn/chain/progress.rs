@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 use super::Chain;
-use crate::backend::Answer;
+use crate::backend::{Answer, ReplyError};
 use crate::credentials::Decoy;
 
 /// A cursor into the authenticator chain or the authorization sources. The default is the start.
@@ -67,7 +67,7 @@ impl Progress {
     /// Marks the current backend's answer as unusable because of this field.
     pub(super) fn reject_field(&mut self, field: &'static str) {
         self.has_backend_failure = true;
-        self.unusable = Some(crate::ReplyError::Field(field).to_string().into());
+        self.unusable = Some(ReplyError::Field(field).to_string().into());
     }
 
     /// Why the authenticator refused the client, for the audit log.
