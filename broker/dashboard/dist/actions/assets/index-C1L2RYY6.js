@@ -1,0 +1,1 @@
+import "../../assets/index-C1L2RYY6.js";

@@ -1,1 +1,0 @@
-import "../../assets/index-CjfCu6vC.js";
