@@ -29,6 +29,9 @@ const STATE: &str = "state.json";
 /// The state of the group that the member was in before.
 const FORMER_STATE: &str = "former-state.json";
 
+/// Begins the last field of a file: the CRC-32C of all bytes before it. Versions up to 0.5.0 write none, and ignore it.
+const CHECKSUM_FIELD: &str = r#","crc32c":"#;
+
 #[derive(Deserialize, Serialize)]
 struct Stored<T> {
     /// The feature level that the content needs, so that a version without it refuses the file.
@@ -161,11 +164,20 @@ pub fn read_backup(path: &Path) -> io::Result<Option<State>> {
 
 fn encode(id: u64, level: FeatureLevel, content: &impl Serialize) -> io::Result<Vec<u8>> {
     let format = level.0.into();
-    Ok(serde_json::to_vec(&Stored {
+    let mut bytes = serde_json::to_vec(&Stored {
         format,
         id,
         content,
-    })?)
+    })?;
+    // The closing brace.
+    bytes.pop();
+    bytes.extend(trailer(&bytes).bytes());
+    Ok(bytes)
+}
+
+/// What follows `body` in a file. Its length is constant.
+fn trailer(body: &[u8]) -> String {
+    format!(r#"{CHECKSUM_FIELD}"{:08x}"}}"#, crc32c::crc32c(body))
 }
 
 /// Reads a file, if it exists. Damage is [`ErrorKind::InvalidData`], and another format
@@ -175,6 +187,11 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<Stored<T>>> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         read => read?,
     };
+    let (body, end) = bytes.split_at(bytes.len().saturating_sub(trailer(&[]).len()));
+    if end.starts_with(CHECKSUM_FIELD.as_bytes()) && end != trailer(body).as_bytes() {
+        let why = format!("the checksum of {} does not match", path.display());
+        return Err(io::Error::new(ErrorKind::InvalidData, why));
+    }
     let damaged = |error| io::Error::new(ErrorKind::InvalidData, error);
     let head: Stored<serde::de::IgnoredAny> = serde_json::from_slice(&bytes).map_err(damaged)?;
     if !(1..=FeatureLevel::LATEST.0.into()).contains(&head.format) {

@@ -164,3 +164,31 @@ async fn well_formed_files_that_break_an_invariant_are_damaged() {
         assert!(error.to_string().contains(reason), "{field}: {error}");
     }
 }
+
+#[tokio::test]
+async fn any_changed_digit_is_damage() {
+    let (place, _log, machine) = Builder.build().await.unwrap();
+    for path in [LOG, STATE].map(|name| place.path().join(name)) {
+        let intact = fs::read(&path).unwrap();
+        let name = intact.len() - trailer(&[]).len();
+        let is_in_name = |at: &usize| (name..name + CHECKSUM_FIELD.len()).contains(at);
+        for at in (0..intact.len()).filter(|at| intact[*at].is_ascii_digit() && !is_in_name(at)) {
+            let mut changed = intact.clone();
+            changed[at] ^= 1;
+            fs::write(&path, changed).unwrap();
+            let error = machine.folder.open().await.err().unwrap();
+            assert!(error.to_string().contains("checksum"), "{at}: {error}");
+            assert_eq!(error.kind(), ErrorKind::InvalidData);
+        }
+        fs::write(path, intact).unwrap();
+    }
+    assert!(machine.folder.open().await.unwrap().is_some());
+}
+
+#[test]
+fn a_file_with_a_checksum_matches_its_sample() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats/3/with-checksum.json");
+    assert_eq!(read::<String>(&sample).unwrap().unwrap().content, "content");
+    let encoded = encode(7, FeatureLevel(3), &"content").unwrap();
+    assert_eq!(encoded, fs::read(sample).unwrap());
+}
