@@ -88,7 +88,7 @@ pub use snapshot::{OpenSnapshots, SnapshotChunk};
 pub use source::{Source, Visit, prefix_end};
 pub use spelling::canonical_filter;
 pub use stamp::LwwTimestamp;
-pub use stored::{Damage, DamageError, Stored};
+pub use stored::{Damage, DamageError, Stored, fails_checksum};
 pub use stream::{
     StreamChunk, StreamPosition, StreamRead, StreamRecord, StreamScan, StreamStart, StreamSummary,
     StreamUpdate, StreamWrite, stream_client, stream_name,

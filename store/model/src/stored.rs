@@ -9,7 +9,8 @@ use crate::key::{
 };
 use crate::log::Trimmed;
 use crate::record::{
-    Body, Entry, Flight, Receipt, RecordError, Refcount, Session, Subscription, Will, read_number,
+    Body, Entry, Flight, Receipt, RecordError, Refcount, Session, Subscription, Will, open,
+    read_number,
 };
 use crate::{
     BufferEntry, BufferKey, Family, FormatError, LogEntry, LogKey, LwwTimestamp, Number,
@@ -101,6 +102,14 @@ impl<'a> Stored<'a> {
     pub fn decode(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Self, Damage> {
         decode(family, key, value).map_err(|error| Damage { family, error })
     }
+}
+
+/// Whether the checksum of a record does not match. Unlike other invalid records, it may be intact on another replica.
+#[must_use]
+pub fn fails_checksum(family: Family, key: &[u8], value: &[u8]) -> bool {
+    // The first check is cheap, and the second knows which records have a checksum.
+    open(key, value).is_err()
+        && decode(family, key, value) == Err(DamageError::Record(RecordError::Checksum))
 }
 
 fn decode<'a>(family: Family, key: &'a [u8], value: &'a [u8]) -> Result<Stored<'a>, DamageError> {

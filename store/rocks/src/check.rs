@@ -14,8 +14,7 @@ use crate::{Database, LogDamage, OpenError, Options, wal};
 pub struct Checked {
     /// Record counts and findings.
     pub check: Check,
-    /// Number of reads that hit a damaged SST block. Its intact records count as intact, but the database stops
-    /// accepting writes when it compacts that file.
+    /// Number of damaged SST blocks. Their intact records count as intact, but a store that reads one is rebuilt.
     pub damaged_blocks: u64,
     /// Damaged and missing files, a sentence for each. The records are then incomplete, or not counted at all.
     pub damaged_files: Vec<String>,
@@ -66,12 +65,10 @@ impl Database {
     /// Checks a snapshot of the database. See [`store_model::check`].
     #[must_use]
     pub fn check(&self) -> Checked {
-        let before = self.damaged_blocks.load(Ordering::Relaxed);
         let check = store_model::check(&View::of(self));
-        let after = self.damaged_blocks.load(Ordering::Relaxed);
         Checked {
             check,
-            damaged_blocks: after - before,
+            damaged_blocks: self.damaged_blocks.load(Ordering::Relaxed),
             damaged_files: Vec::new(),
         }
     }

@@ -149,7 +149,7 @@ pub fn check_state(data_dir: &Path) -> io::Result<Vec<String>> {
     Ok(damage.map(|error| error.to_string()).collect())
 }
 
-/// The folders in which damaged write-ahead logs were preserved at startup, each with the report of what was
+/// The folders in which damaged files were preserved at startup, each with the report of what was
 /// lost.
 #[must_use]
 pub fn damage_reports(data_dir: &Path) -> Vec<(PathBuf, String)> {

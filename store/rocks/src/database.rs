@@ -6,6 +6,7 @@ use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, OnceLock, PoisonError};
+use std::thread::Thread;
 use std::time::{Duration, Instant};
 
 use rocksdb::{ColumnFamily, DB};
@@ -14,6 +15,7 @@ use tracing::error;
 
 use crate::AppendListener;
 use crate::pending_writes::PendingWrites;
+use crate::swap::TemporaryFolder;
 use crate::view::View;
 use crate::write_hook::WriteHook;
 use crate::{Group, ReadError};
@@ -49,8 +51,17 @@ pub struct Database {
     options: Options,
     /// Damaged records not yet passed to the garbage collector.
     damaged: Mutex<Vec<(Family, Vec<u8>)>>,
-    /// Damaged blocks that were read without checksum verification.
+    /// Reads that met a damaged block, and blocks that were salvaged for reading.
     pub(crate) damaged_blocks: AtomicU64,
+    /// The error that has requested a rebuild. The store then fails.
+    pub(crate) damage: OnceLock<String>,
+    /// The writer thread, once the store runs.
+    pub(crate) writer: OnceLock<Thread>,
+    /// Whether it is the store of a cluster node.
+    pub(crate) is_replica: bool,
+    pub(crate) is_read_only: bool,
+    /// The folder of a salvaged copy that is read instead of the store, and the number of blocks that it lacks.
+    pub(crate) salvaged: Option<(TemporaryFolder, u64)>,
     opened_at: Instant,
     /// When free space was last confirmed, in milliseconds since opening; 0 if never.
     pub(crate) space_checked_ms: AtomicU64,
@@ -63,7 +74,7 @@ pub struct Database {
     pub(crate) on_append: OnceLock<AppendListener>,
     pub(crate) write_hook: WriteHook,
     pub(crate) is_volatile: bool,
-    _lock: Option<File>,
+    pub(crate) lock: Option<File>,
 }
 
 impl std::fmt::Debug for Database {
@@ -81,6 +92,11 @@ impl Database {
             options,
             damaged: Mutex::default(),
             damaged_blocks: AtomicU64::new(0),
+            damage: OnceLock::new(),
+            writer: OnceLock::new(),
+            is_replica: false,
+            is_read_only: false,
+            salvaged: None,
             opened_at: Instant::now(),
             space_checked_ms: AtomicU64::new(0),
             cleared_bytes: Family::ALL.map(|_| AtomicU64::new(0)),
@@ -89,7 +105,7 @@ impl Database {
             on_append: OnceLock::new(),
             write_hook: WriteHook::default(),
             is_volatile: false,
-            _lock: lock,
+            lock,
         }
     }
 
@@ -117,6 +133,11 @@ impl Database {
     /// [`ReadError`]; some records may have been visited.
     pub fn walk(&self, family: Family, visit: &mut Visit<'_>) -> Result<(), ReadError> {
         View::of(self).walk(family, &[], Bound::Unbounded, visit)
+    }
+
+    /// The number of blocks that a salvaged copy lacks.
+    pub(crate) fn lost_blocks(&self) -> u64 {
+        self.salvaged.as_ref().map_or(0, |(_, lost)| *lost)
     }
 
     /// An empty write group.

@@ -25,8 +25,10 @@ impl Database {
         &self,
         to: &mut dyn Write,
     ) -> Result<Exported, ExportError<ReadError, io::Error>> {
-        let exported = store_archive::export(&View::of(self), &mut |bytes| to.write_all(bytes))?;
+        let mut exported =
+            store_archive::export(&View::of(self), &mut |bytes| to.write_all(bytes))?;
         to.flush().map_err(ExportError::Write)?;
+        exported.damaged += self.lost_blocks();
         Ok(exported)
     }
 
@@ -62,6 +64,7 @@ impl Database {
             &mut |bytes| to.write_all(bytes),
         )?;
         to.flush().map_err(ExportError::Write)?;
+        exported.damaged += self.lost_blocks();
         for (count, more) in exported.records.iter_mut().zip(replicated) {
             *count += more;
         }

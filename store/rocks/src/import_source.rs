@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! family 1 | key       a record of the store; an empty value is a tombstone
+//! 0xfd                 present if the store was damaged, so that any record may be missing
 //! 0xfe                 the ID of the source's map, if it is known
 //! 0xff | partition 2   the epoch and index of that partition's last log entry
 //! ```
@@ -23,6 +24,7 @@ use store_model::{Family, Source, Visit};
 pub use self::items::{ImportPhase, VisitItem};
 use crate::KvTable;
 use crate::checkpoint::sync_folder;
+use crate::incident::Incident;
 use crate::swap::clear;
 
 /// The folder of the sources, in a data directory.
@@ -31,6 +33,7 @@ pub(crate) const IMPORTS: &str = "imports";
 /// The file of a data directory that names the map of the stored partitions.
 pub(crate) const MAP_ID: &str = "partition-map-id";
 
+const INCOMPLETE_KEY: u8 = 0xfd;
 const MAP_KEY: u8 = 0xfe;
 const LOG_KEY: u8 = 0xff;
 const CACHE_BYTES: usize = 8 << 20;
@@ -42,6 +45,7 @@ pub struct ImportSource {
     folder: PathBuf,
     map: Option<Vec<u8>>,
     logs: BTreeMap<u16, (u64, u64)>,
+    is_incomplete: bool,
 }
 
 impl ImportSource {
@@ -70,6 +74,7 @@ impl ImportSource {
     pub fn open(folder: &Path) -> io::Result<Self> {
         let table = KvTable::open(folder, CACHE_BYTES).map_err(io::Error::other)?;
         let map = table.find(&[MAP_KEY]).map_err(io::Error::other)?;
+        let incomplete = table.find(&[INCOMPLETE_KEY]).map_err(io::Error::other)?;
         let mut logs = BTreeMap::new();
         let walked = table.walk(&[LOG_KEY], &mut |key, value| {
             if let (&[_, high, low], &[epoch, index]) = (key, value.as_chunks::<8>().0) {
@@ -86,6 +91,7 @@ impl ImportSource {
             folder: folder.into(),
             map,
             logs,
+            is_incomplete: incomplete.is_some(),
         })
     }
 
@@ -99,6 +105,23 @@ impl ImportSource {
     #[must_use]
     pub fn last_entry(&self, partition: u16) -> (u64, u64) {
         self.logs.get(&partition).copied().unwrap_or_default()
+    }
+
+    /// Whether it comes from a damaged store.
+    #[must_use]
+    pub const fn is_incomplete(&self) -> bool {
+        self.is_incomplete
+    }
+
+    /// Retires a source that is not open without deleting it, because it may have the last copy of records that could not be
+    /// imported, such as the queue of a damaged session.
+    ///
+    /// # Errors
+    ///
+    /// If its folder can't be moved.
+    pub fn quarantine(folder: &Path) -> io::Result<()> {
+        let report = "a damaged copy of partitions without another in-sync replica was imported";
+        Incident::create(folder.parent().unwrap_or(folder))?.keep(folder, report)
     }
 
     /// Atomically deletes a source that is not open.

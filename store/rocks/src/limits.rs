@@ -72,3 +72,9 @@ pub const LATENCY_US_MAX: u64 = 600_000_000;
 
 /// How much of the quarantine is read to count its records. Beyond that, their number is estimated.
 pub(crate) const QUARANTINE_SCAN_BYTES_MAX: usize = 1 << 20;
+
+/// Damaged blocks that one salvage handles. Full: the remaining ones make their tables unreadable.
+pub(crate) const DAMAGED_BLOCKS_MAX: usize = 2048;
+
+/// Rebuilds of a replica's store within 24 hours. Full: the node refuses to start.
+pub(crate) const REBUILDS_PER_DAY_MAX: usize = 3;

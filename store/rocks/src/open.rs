@@ -15,7 +15,9 @@ use wire_message::Seed;
 
 use crate::families::layout;
 use crate::format::upgrade;
-use crate::rebuild::rebuild;
+use crate::rebuild::{rebuild, request_rebuild};
+use crate::salvage::{DamagedBlocks, has_extension, link, scan};
+use crate::swap::TemporaryFolder;
 use crate::view::View;
 use crate::{Database, DiskError, Options, ReadError, open_files, partitions, wal};
 
@@ -26,7 +28,7 @@ const LOCK: &str = "lock";
 pub(crate) const RECORDS: &str = "records";
 
 /// The file that names the database's manifest.
-const CURRENT: &str = "CURRENT";
+pub(crate) const CURRENT: &str = "CURRENT";
 
 /// The advice in errors about damage.
 const REPAIR: &str = "`skein data repair` saves what is readable";
@@ -87,12 +89,28 @@ pub enum OpenError {
         /// The directory.
         folder: PathBuf,
     },
+    /// A replica's store is damaged again, after several rebuilds within a day.
+    #[error("the store keeps getting damaged; replace the disk, or delete {} to try again", reports.display())]
+    RepeatedDamage {
+        /// The folder with the reports of the rebuilds.
+        reports: PathBuf,
+    },
     /// There is a column family that this format does not have.
     #[error("store has the unknown column family {name}")]
     UnknownFamily {
         /// The family's name.
         name: String,
     },
+}
+
+impl OpenError {
+    /// Whether the files are at fault, and not the environment or the version of the program.
+    pub(crate) const fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Damaged { .. } | Self::Incomplete { .. } | Self::Meta { .. }
+        )
+    }
 }
 
 /// The metadata that shards need at startup.
@@ -115,11 +133,30 @@ impl Database {
     ///
     /// [`OpenError`].
     pub fn open(folder: &Path, options: Options, seed: Seed) -> Result<(Self, Opened), OpenError> {
+        Self::open_as(folder, options, seed, false)
+    }
+
+    /// Like [`Self::open`]. A replica also rebuilds a store that is too damaged to open.
+    pub(crate) fn open_as(
+        folder: &Path,
+        options: Options,
+        seed: Seed,
+        is_replica: bool,
+    ) -> Result<(Self, Opened), OpenError> {
         let lock = lock(folder)?;
         salvage_log(folder)?;
-        rebuild(folder, options)?;
-        let (database, opened) =
-            Self::open_records(folder, folder.join(RECORDS), options, seed, Some(lock))?;
+        rebuild(folder, options, is_replica)?;
+        let open = || Self::open_records(folder, folder.join(RECORDS), options, seed, None);
+        let (mut database, opened) = match open() {
+            Err(error) if is_replica && error.is_damage() => {
+                let cause = error.to_string().replace(&format!("; {REPAIR}"), "");
+                request_rebuild(folder, &cause).map_err(|_| error)?;
+                rebuild(folder, options, is_replica)?;
+                open()
+            }
+            other => other,
+        }?;
+        (database.lock, database.is_replica) = (Some(lock), is_replica);
         partitions::resolve_salvage(folder, &database)?;
         Ok((database, opened))
     }
@@ -165,7 +202,7 @@ impl Database {
 
 impl Database {
     /// Opens the store read-only, including writes that a crash left in the WAL. Tolerates damaged metadata other
-    /// than the format.
+    /// than the format. Reads all tables once, and salvages those with damaged blocks in a temporary folder.
     ///
     /// # Errors
     ///
@@ -182,7 +219,27 @@ impl Database {
                 OpenError::Missing { folder }
             });
         }
-        Self::open_records_to_read(folder, &path, options, lock)
+        let mut database = Self::open_records_to_read(folder, &path, options, None)?;
+        let is_readable = |family| scan(&database, family, &mut Vec::new()).is_ok();
+        // Without a salvaged copy, the reads that meet the damage fail.
+        if !Family::ALL.into_iter().all(is_readable)
+            && let Some(salvaged) = Self::open_salvaged(&path, options)
+        {
+            database = salvaged;
+        }
+        database.lock = lock;
+        Ok(database)
+    }
+
+    fn open_salvaged(records: &Path, options: Options) -> Option<Self> {
+        let (work, mut blocks) = (TemporaryFolder::create().ok()?, DamagedBlocks::default());
+        let links = work.0.join(RECORDS);
+        blocks.salvage(records, &links, options).ok()?;
+        link(records, &links, |name| has_extension(name, "log")).ok()?;
+        let mut database = Self::open_records_to_read(records, &links, options, None).ok()?;
+        database.damaged_blocks = (blocks.found.len() as u64).into();
+        database.salvaged = Some((work, blocks.emptied.len() as u64));
+        Some(database)
     }
 
     pub(crate) fn open_records_to_read(
@@ -210,7 +267,9 @@ impl Database {
         all.set_max_open_files(open_files::of_others());
         let rocks = DB::open_cf_descriptors_read_only(&all, path, families, false);
         let rocks = rocks.map_err(|error| database_error(folder, &error))?;
-        Ok(Self::new(rocks, path.into(), options, lock))
+        let mut database = Self::new(rocks, path.into(), options, lock);
+        database.is_read_only = true;
+        Ok(database)
     }
 }
 

@@ -10,7 +10,7 @@ use crate::checkpoint::sync_folder;
 use crate::view::View;
 use crate::{Database, OpenError, Store};
 
-/// The marker file of [`Database::has_lost_data`], next to the database.
+/// The marker file of [`Database::has_lost_data`], next to the database. It is empty, except after [`mark_incomplete`].
 const LOST: &str = "lost-data";
 
 /// The marker file of a salvage or rebuild, until the database is open and shows whether it has partitions.
@@ -59,6 +59,17 @@ pub(crate) fn mark_lost(folder: &Path) -> io::Result<()> {
     mark(folder, LOST)
 }
 
+/// Marks a store as lost whose partitions may lack any record, and not only the latest writes.
+pub(crate) fn mark_incomplete(folder: &Path) -> io::Result<()> {
+    fs::write(folder.join(LOST), "incomplete\n")?;
+    mark_lost(folder)
+}
+
+pub(crate) fn is_incomplete(records: &Path) -> bool {
+    let mark = records.with_file_name(LOST).metadata();
+    mark.is_ok_and(|it| it.len() > 0)
+}
+
 /// Must precede the removal of the damage, so that a crash in between can't hide the loss.
 pub(crate) fn mark_salvaged(folder: &Path) -> io::Result<()> {
     mark(folder, SALVAGED)
@@ -82,6 +93,8 @@ pub(crate) fn resolve_salvage(folder: &Path, database: &Database) -> Result<(), 
 }
 
 fn mark(folder: &Path, name: &str) -> io::Result<()> {
-    File::create(folder.join(name))?.sync_all()?;
+    let mut options = File::options();
+    let file = options.append(true).create(true).open(folder.join(name))?;
+    file.sync_all()?;
     sync_folder(folder)
 }

@@ -1,77 +1,159 @@
-//! Rebuilds the database at startup after an SST file was found damaged.
+//! The one reaction to a damaged table: the store fails, and the next start rebuilds it from what is readable.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 use std::path::Path;
+use std::sync::atomic::Ordering;
+use std::time::SystemTime;
 
 use store_model::{Family, Sink};
 use tracing::{error, warn};
 
 use crate::checkpoint::sync_folder;
-use crate::limits::IMPORT_GROUP_BYTES;
-use crate::open::{RECORDS, failed, stored_format};
-use crate::partitions::mark_salvaged;
+use crate::data_dir::{STORE, copy_file};
+use crate::incident::Incident;
+use crate::limits::{IMPORT_GROUP_BYTES, REBUILDS_PER_DAY_MAX};
+use crate::open::{CURRENT, RECORDS, failed, stored_format};
+use crate::partitions::{mark_incomplete, mark_salvaged};
+use crate::repair::{LINKS, SCRATCH, recover, restore_meta};
+use crate::reseed::mark_imported;
+use crate::salvage::{DamagedBlocks, has_extension, link};
 use crate::swap::{clear, swap_in};
-use crate::{Database, DiskError, OpenError, Options};
+use crate::{Database, DiskError, OpenError, Options, RepairError};
 
-/// The marker file that requests a rebuild, next to the database.
+/// The marker file that requests a rebuild, next to the database. It holds the cause.
 const MARK: &str = "damaged";
 
 /// The directory in which the new database is built.
 const WORK: &str = "records.mended";
 
+/// When damage was last found in the store of `data_dir`; `None` unless a rebuild is due.
+#[must_use]
+pub fn damage_found_at(data_dir: &Path) -> Option<SystemTime> {
+    let mark = data_dir.join(STORE).join(MARK).metadata();
+    mark.and_then(|it| it.modified()).ok()
+}
+
 impl Database {
-    /// Requests a rebuild at the next startup if the error reports corruption. Until then the database rejects
-    /// writes.
+    /// If the error reports damage, fails the store and requests a rebuild. A replica also gives up a table that the
+    /// device cannot read.
     pub(crate) fn note_damage(&self, text: &str) {
-        if !text.contains("Corruption") {
+        let is_unreadable = text.contains("While pread") && text.contains("Input/output error");
+        if !(text.contains("Corruption") || self.is_replica && is_unreadable) {
             return;
         }
-        let Some(folder) = self.path().parent() else {
+        let is_first = self.damaged_blocks.fetch_add(1, Ordering::Relaxed) == 0;
+        let Some(folder) = self
+            .path()
+            .parent()
+            .filter(|_| is_first && !self.is_read_only)
+        else {
             return;
         };
-        let noted = File::create(folder.join(MARK)).and_then(|mut file| {
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            sync_folder(folder)
-        });
-        if let Err(error) = noted {
+        warn!(
+            code = "block_damaged",
+            error = text,
+            "The store is damaged, and is rebuilt at the next start"
+        );
+        if let Err(error) = request_rebuild(folder, text) {
             error!(code = "damage_not_noted", %error, "Could not record that a table is damaged");
+        }
+        self.damage.get_or_init(|| text.into());
+        if let Some(writer) = self.writer.get() {
+            writer.unpark();
         }
     }
 }
 
-/// Rebuilds the database if the marker file exists.
+pub(crate) fn request_rebuild(folder: &Path, cause: &str) -> io::Result<()> {
+    let mut file = File::create(folder.join(MARK))?;
+    file.write_all(cause.as_bytes())?;
+    file.sync_all()?;
+    sync_folder(folder)
+}
+
+/// If a rebuild is requested, copies all readable records of the locked store, and atomically swaps in the copy. The
+/// damaged tables are kept. Safe to repeat after a crash.
 ///
-/// Copies all records, reading damaged blocks unverified, and atomically swaps in the copy. Damaged records are then
-/// quarantined when read, like any others.
-pub(crate) fn rebuild(folder: &Path, options: Options) -> Result<(), OpenError> {
+/// Only a replica goes on without a whole table or the manifest. On a standalone broker that is the operator's decision.
+pub(crate) fn rebuild(folder: &Path, options: Options, is_replica: bool) -> Result<(), OpenError> {
     let (mark, records, work) = (folder.join(MARK), folder.join(RECORDS), folder.join(WORK));
-    // Check the format first, so that an unsupported store is never modified.
-    if !mark.exists() || stored_format(folder, &records)?.is_none() {
+    let Ok(cause) = fs::read(&mark) else {
         return Ok(());
+    };
+    // Check the format first, so that an unsupported store is never modified.
+    match stored_format(folder, &records) {
+        Ok(None) if !records.join(CURRENT).exists() => return Ok(()),
+        Err(error) if !(is_replica && error.is_damage()) => return Err(error),
+        _ => {}
+    }
+    if is_replica && Incident::count_of_last_day(&records) >= REBUILDS_PER_DAY_MAX {
+        let reports = Incident::folder_of(&records);
+        return Err(OpenError::RepeatedDamage { reports });
     }
     warn!(
         code = "store_mending",
         "A table of the store is damaged; rewriting all tables"
     );
-    let folder_error = |error: io::Error| OpenError::Folder {
-        folder: folder.into(),
-        error,
-    };
-    mark_salvaged(folder).map_err(folder_error)?;
-    clear(&work).map_err(folder_error)?;
-    let copied = copy(folder, &records, &work, options);
-    let swapped = copied.and_then(|()| {
-        swap_in(&work, &records, false).map_err(folder_error)?;
-        sync_folder(folder).map_err(folder_error)
-    });
+    let mut report = vec![format!(
+        "the store was rebuilt after this error: {}",
+        String::from_utf8_lossy(&cause)
+    )];
+    let rebuilt = replace(folder, options, is_replica, &mut report);
     // Removes either the old records or a partial copy.
-    let cleared = clear(&work).map_err(folder_error);
-    swapped?;
-    fs::remove_file(&mark).map_err(folder_error)?;
-    cleared
+    let cleared = clear(&work);
+    let finished = rebuilt.and_then(|incident| {
+        incident.report(&report.join("; "))?;
+        fs::remove_file(&mark)?;
+        Ok(sync_folder(folder).and(cleared)?)
+    });
+    finished.map_err(|error| {
+        if let RepairError::Open(error) = error {
+            return error;
+        }
+        let (folder, reason) = (folder.into(), format!("rebuild after damage: {error}"));
+        OpenError::Database { folder, reason }
+    })
+}
+
+fn replace(
+    folder: &Path,
+    options: Options,
+    is_replica: bool,
+    report: &mut Vec<String>,
+) -> Result<Incident, RepairError> {
+    let (records, work) = (folder.join(RECORDS), folder.join(WORK));
+    let (links, scratch) = (work.join(LINKS), work.join(SCRATCH));
+    clear(&work)?;
+    if is_replica {
+        mark_incomplete(folder)?;
+        let database = recover(&records, &work, options, report)?;
+        if !restore_meta(&database)? {
+            mark_imported(&scratch)?;
+        }
+        report.push("this node copies its partitions from the other replicas".into());
+    } else {
+        mark_salvaged(folder)?;
+        let mut blocks = DamagedBlocks::default();
+        blocks.salvage(&records, &links, options)?;
+        report.extend(blocks.describe());
+        link(&records, &links, |name| has_extension(name, "log"))?;
+        copy(folder, &links, &scratch, options)?;
+    }
+    let incident = Incident::create(&records)?;
+    for entry in fs::read_dir(&records)? {
+        let name = entry?.file_name();
+        // Its link was replaced or removed.
+        if has_extension(name.as_ref(), "sst") && !links.join(&name).is_symlink() {
+            let (table, kept) = (records.join(&name), incident.originals().join(name));
+            fs::hard_link(&table, &kept).or_else(|_| copy_file(&table, &kept))?;
+        }
+    }
+    sync_folder(incident.originals())?;
+    swap_in(&scratch, &records, false)?;
+    sync_folder(folder)?;
+    Ok(incident)
 }
 
 /// Copies every record of the database at `from` into a new one at `to`.

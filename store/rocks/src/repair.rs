@@ -7,12 +7,13 @@ use std::fs::{self, File};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, BufReader, BufWriter};
 use std::ops::{Bound, ControlFlow};
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use rocksdb::{DB, WriteBatch};
 use store_archive::{ExportError, Exported};
-use store_model::{Family, FormatError, MetaKey, Number, Sink, Source, Stored, check_format};
+use store_model::{
+    Family, FormatError, MetaKey, Number, Sink, Source, Stored, check_format, format_bytes,
+};
 use thiserror::Error;
 
 use crate::checkpoint::sync_folder;
@@ -22,12 +23,17 @@ use crate::data_dir::{
 use crate::families::base_options;
 use crate::import_source::copy::read_map_id;
 use crate::open::{RECORDS, lock_to_read};
+use crate::salvage::{DamagedBlocks, has_extension, is_manifest};
 use crate::swap::clear;
 use crate::view::View;
 use crate::{
     Database, DiskError, Existing, ImportError, KvTable, OpenError, Options, ReadError, import,
     rebuild, wal,
 };
+
+/// The folders in which [`recover`] links to the tables, and builds the new database.
+pub(crate) const LINKS: &str = "links";
+pub(crate) const SCRATCH: &str = "scratch";
 
 /// Why there is no repaired copy. The original is unchanged, and nothing is left of the copy.
 #[derive(Debug, Error)]
@@ -137,15 +143,8 @@ fn repair_store(
     options: Options,
 ) -> Result<Repaired, RepairError> {
     let work = to.join(".repair");
-    let mut damage = Vec::from_iter(wal::scan(records)?.map(|damage| damage.to_string()));
-    let scratch = copy_tables(records, &work, options, &mut damage)?;
-    // A batch names column families by number, and every store creates them in the same order.
-    for log in wal::live_logs(records)? {
-        log.batches(&mut |batch| {
-            let written = scratch.rocks().write(WriteBatch::from_data(batch));
-            written.map_err(io::Error::other)
-        })?;
-    }
+    let mut damage = Vec::new();
+    let scratch = recover(records, &work, options, &mut damage)?;
     let replicated = has_replicated(&scratch)?
         .then(|| scratch.move_partitions(map, to))
         .transpose()?;
@@ -172,51 +171,52 @@ fn repair_store(
     Ok(Repaired { saved, damage })
 }
 
-/// A new database in `work` with the content of all readable tables, which are opened through symbolic links so
-/// that the originals stay unchanged.
-fn copy_tables(
+/// A new database in `work` with all readable records. The tables are opened through symbolic links, so that the
+/// originals stay unchanged.
+pub(crate) fn recover(
     records: &Path,
     work: &Path,
     options: Options,
     damage: &mut Vec<String>,
 ) -> Result<Database, RepairError> {
-    let (links, scratch) = (work.join("links"), work.join("scratch"));
-    link_tables(records, &links, true)?;
-    if let Err(error) = rebuild::copy(work, &links, &scratch, options) {
+    damage.extend(wal::scan(records)?.map(|damage| damage.to_string()));
+    let (links, scratch) = (work.join(LINKS), work.join(SCRATCH));
+    let mut blocks = DamagedBlocks::default();
+    let salvaged = blocks.salvage(records, &links, options);
+    damage.extend(blocks.describe());
+    if let Err(error) = salvaged {
         let (OpenError::Damaged { reason, .. } | OpenError::Database { reason, .. }) = error else {
             return Err(error.into());
         };
         damage.push(reason.replace(&links.display().to_string(), &records.display().to_string()));
         // The manifest is unusable or names an unusable table: `RocksDB` builds one from the tables that it can read.
-        clear(work)?;
-        link_tables(records, &links, false)?;
+        for entry in fs::read_dir(&links)? {
+            let entry = entry?;
+            if is_manifest(entry.file_name().as_ref()) {
+                fs::remove_file(entry.path())?;
+            }
+        }
         DB::repair(&base_options(), &links).map_err(io::Error::other)?;
         for entry in fs::read_dir(links.join("lost")).into_iter().flatten() {
-            if let Ok(table) = fs::read_link(entry?.path()) {
-                damage.push(format!(
-                    "table {} is unreadable and left out",
-                    table.display()
-                ));
+            let table = records.join(entry?.file_name());
+            if has_extension(&table, "sst") {
+                let table = table.display();
+                damage.push(format!("table {table} is unreadable and left out"));
             }
         }
         // Adds the families that have no table.
         drop(Database::open_tables(work, links.clone(), options, None)?);
-        rebuild::copy(work, &links, &scratch, options)?;
     }
-    Ok(Database::open_tables(work, scratch, options, None)?)
-}
-
-fn link_tables(records: &Path, links: &Path, with_manifest: bool) -> io::Result<()> {
-    fs::create_dir_all(links)?;
-    for entry in fs::read_dir(records.canonicalize()?)? {
-        let entry = entry?;
-        let (name, path) = (entry.file_name(), entry.path());
-        let is_manifest = name == "CURRENT" || name.as_encoded_bytes().starts_with(b"MANIFEST-");
-        if path.extension().is_some_and(|end| end == "sst") || with_manifest && is_manifest {
-            symlink(path, links.join(name))?;
-        }
+    rebuild::copy(work, &links, &scratch, options)?;
+    let scratch = Database::open_tables(work, scratch, options, None)?;
+    // A batch names column families by number, and every store creates them in the same order.
+    for log in wal::live_logs(records)? {
+        log.batches(&mut |batch| {
+            let written = scratch.rocks().write(WriteBatch::from_data(batch));
+            written.map_err(io::Error::other)
+        })?;
     }
-    Ok(())
+    Ok(scratch)
 }
 
 /// Whether there is any log or replicated record. The tables of the logs may be lost.
@@ -236,18 +236,21 @@ fn has_replicated(database: &Database) -> Result<bool, ReadError> {
     Ok(found)
 }
 
-/// Rewrites metadata records that may be lost or stale.
-fn restore_meta(database: &Database) -> Result<(), RepairError> {
+/// Rewrites metadata records that may be lost or stale. Returns whether the seed was intact.
+pub(crate) fn restore_meta(database: &Database) -> Result<bool, RepairError> {
     let format = View::of(database).value(Family::Meta, MetaKey::Format.as_bytes())?;
-    if let Some(Err(error @ FormatError::Newer { .. })) = format.map(|value| check_format(&value)) {
-        return Err(OpenError::from(error).into());
+    let mut group = database.group();
+    match format.map(|value| check_format(&value)) {
+        Some(Ok(_)) => {}
+        Some(Err(error @ FormatError::Newer { .. })) => return Err(OpenError::from(error).into()),
+        Some(Err(_)) | None => group.put(Family::Meta, MetaKey::Format.as_bytes(), &format_bytes()),
     }
-    let (mut highest, mut seed) = (0, RandomState::new().hash_one(0));
+    let (mut highest, mut seed) = (0, None);
     for family in Family::ALL {
         database.walk(family, &mut |key, value| {
             let number = match Stored::decode(family, key, value) {
                 Ok(Stored::Seed(stored)) => {
-                    seed = stored;
+                    seed = Some(stored);
                     0
                 }
                 Ok(Stored::Body(number, _) | Stored::Next(number) | Stored::Session(number, _)) => {
@@ -262,13 +265,16 @@ fn restore_meta(database: &Database) -> Result<(), RepairError> {
                 }
                 _ => 0,
             };
-            highest = number.max(highest);
+            if number < Number::FIRST_REPLICATED.0 {
+                highest = number.max(highest);
+            }
             ControlFlow::Continue(())
         })?;
     }
-    let mut group = database.group();
-    for (key, number) in [(MetaKey::Next, highest + 1), (MetaKey::Seed, seed)] {
+    let new_seed = seed.unwrap_or_else(|| RandomState::new().hash_one(0));
+    for (key, number) in [(MetaKey::Next, highest + 1), (MetaKey::Seed, new_seed)] {
         group.put(Family::Meta, key.as_bytes(), &key.value(number));
     }
-    Ok(database.write_synced(&group)?)
+    database.write_synced(&group)?;
+    Ok(seed.is_some())
 }

@@ -53,7 +53,7 @@ impl Database {
         seed: Seed,
         cluster: Option<Seed>,
     ) -> Result<(Self, Opened), OpenError> {
-        let (database, mut opened) = Self::open(folder, options, seed)?;
+        let (database, mut opened) = Self::open_as(folder, options, seed, cluster.is_some())?;
         if !is_imported(database.path()) {
             return Ok((database, opened));
         }

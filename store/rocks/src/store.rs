@@ -143,7 +143,8 @@ impl Store {
             (settings.prepare)();
             writer.run();
         })?;
-        let thread = writer.thread().clone();
+        let thread = database.writer.get_or_init(|| writer.thread().clone());
+        let thread = thread.clone();
         let mut store = Self {
             database,
             first: opened.first,

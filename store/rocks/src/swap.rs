@@ -1,8 +1,10 @@
-//! Atomic replacement of the database directory.
+//! Atomic replacement and removal of directories.
 
-use std::fs;
-use std::io;
-use std::path::Path;
+use std::fs::{self, DirBuilder};
+use std::hash::{BuildHasher as _, RandomState};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::{env, io};
 
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
@@ -22,5 +24,22 @@ pub(crate) fn clear(folder: &Path) -> io::Result<()> {
     match fs::remove_dir_all(folder) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
+    }
+}
+
+/// A private directory that is removed when this is dropped.
+pub(crate) struct TemporaryFolder(pub(crate) PathBuf);
+
+impl TemporaryFolder {
+    pub(crate) fn create() -> io::Result<Self> {
+        let path = env::temp_dir().join(format!("skein-{:016x}", RandomState::new().hash_one(0)));
+        DirBuilder::new().mode(0o700).create(&path)?;
+        Ok(Self(path))
+    }
+}
+
+impl Drop for TemporaryFolder {
+    fn drop(&mut self) {
+        _ = clear(&self.0);
     }
 }

@@ -108,6 +108,11 @@ impl<D: Disk> Writer<D> {
         loop {
             // Read the flag first, so that batches submitted before the stop are seen below.
             let is_stopping = self.committer.is_stopping();
+            if let Some(damage) = database.damage.get()
+                && self.committer.state != StoreState::Failed
+            {
+                self.committer.fail(&DiskError::Failed(damage.clone()));
+            }
             let wrote = self.write_group(&mut group);
             // Notify shards before the background work.
             self.committer.notify();

@@ -9,7 +9,7 @@ use store_model::{
 };
 use wire_message::Seed;
 
-use super::{Emit, IMPORTS, LOG_KEY, MAP_ID, MAP_KEY, scan, table_key};
+use super::{Emit, IMPORTS, INCOMPLETE_KEY, LOG_KEY, MAP_ID, MAP_KEY, scan, table_key};
 use crate::data_dir::with_parent;
 use crate::kv_table::Loader;
 use crate::swap::clear;
@@ -24,6 +24,14 @@ const DUE: (u64, u64) = (1, u64::MAX);
 
 /// The number of records of each family.
 type Counts = [u64; Family::ALL.len()];
+
+/// Whether [`Database::move_partitions`] deletes the record.
+pub(crate) fn is_replicated(family: Family, key: &[u8]) -> bool {
+    let number = key.first_chunk().map_or(0, |it| u64::from_be_bytes(*it));
+    family == Family::Log
+        || family == Family::Bodies && number >= PooledBody::KEYS.0
+        || Family::PARTITIONED.contains(&family) && (REPLICATED.0..REPLICATED.1).contains(&number)
+}
 
 impl Database {
     /// Prepares the store of a cluster node. Sets aside its unpartitioned sessions and delayed messages, and its
@@ -70,7 +78,12 @@ impl Database {
         map: Option<&[u8]>,
         data_dir: &Path,
     ) -> io::Result<Counts> {
-        let counts = write_source(data_dir, |emit| copy_partitions(&View::of(self), map, emit))?;
+        let counts = write_source(data_dir, |emit| {
+            if partitions::is_incomplete(self.path()) {
+                emit(&[INCOMPLETE_KEY], &[1])?;
+            }
+            copy_partitions(&View::of(self), map, emit)
+        })?;
         let mut group = self.group();
         for family in Family::PARTITIONED {
             group.delete_range(

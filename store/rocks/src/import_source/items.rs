@@ -15,6 +15,9 @@ use wire_message::Seed;
 
 use super::{ImportSource, scan};
 
+/// The bit that sets the producer IDs of imports apart from those of partitions.
+const IMPORTED: u64 = 1 << 63;
+
 /// A part of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ImportPhase {
@@ -42,6 +45,29 @@ impl ImportSource {
     ///
     /// If the source can't be read, or `visit` fails.
     pub fn items(&self, phase: ImportPhase, visit: &mut VisitItem<'_>) -> io::Result<u64> {
+        if !self.is_incomplete {
+            return self.walk_items(phase, visit);
+        }
+        // A leader drops whatever is not above its producer's highest number. So a sequence with a gap must not share its
+        // producer with a complete copy: each gets one that is derived from all its numbers.
+        let mut producers = BTreeMap::new();
+        let is_message = |item: &ImportItem| !matches!(item.record, ImportRecord::Session(_));
+        self.walk_items(phase, &mut |_, item| {
+            if is_message(&item) {
+                let hash = producers.entry(item.producer).or_insert(item.producer);
+                *hash = Seed(*hash).hash(&item.sequence.to_be_bytes()) | IMPORTED;
+            }
+            Ok(())
+        })?;
+        self.walk_items(phase, &mut |partition, mut item| {
+            if is_message(&item) {
+                item.producer = producers[&item.producer];
+            }
+            visit(partition, item)
+        })
+    }
+
+    fn walk_items(&self, phase: ImportPhase, visit: &mut VisitItem<'_>) -> io::Result<u64> {
         let name = self
             .folder
             .file_name()
@@ -106,8 +132,7 @@ impl Walk<'_, '_> {
             ),
             None => (self.seed.0, self.items),
         };
-        // The highest bit sets it apart from the IDs of partitions.
-        let producer = hash | 1 << 63;
+        let producer = hash | IMPORTED;
         (self.visit)(
             owner.partition(),
             ImportItem {

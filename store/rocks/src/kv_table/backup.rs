@@ -11,6 +11,7 @@ use rocksdb::{DB, IteratorMode, WriteBatch, WriteOptions};
 use super::{KvTable, KvTableError, lock, options};
 use crate::checkpoint::sync_folder;
 use crate::data_dir::{copy_file, create_private};
+use crate::incident::Incident;
 use crate::limits::IMPORT_GROUP_BYTES;
 use crate::{Existing, wal};
 
@@ -114,6 +115,24 @@ impl KvTable {
             Some(damage) => Err(io::Error::other(damage.to_string())),
             None => table.entries(&mut |_, _| Ok(())),
         }
+    }
+
+    /// The error that reading a whole KV table meets, if it reports damage. No process may have the table open.
+    #[must_use]
+    pub fn find_damage(folder: &Path) -> Option<String> {
+        let table = Self::open_to_read(folder).map_err(io::Error::other);
+        let read = table.and_then(|table| table.entries(&mut |_, _| Ok(())));
+        let text = read.err().filter(|_| Self::is_in(folder))?.to_string();
+        (text.contains("Corruption") || text.contains("No such file")).then_some(text)
+    }
+
+    /// Moves a damaged KV table out of the way, and keeps it with a [report](crate::damage_reports).
+    ///
+    /// # Errors
+    ///
+    /// If the data directory can't be written.
+    pub fn set_aside(folder: &Path, report: &str) -> io::Result<()> {
+        Incident::create(folder)?.keep(folder, report)
     }
 
     /// Makes a usable KV table in the new folder `to` of what is readable in `folder`; describes the damage, if any.

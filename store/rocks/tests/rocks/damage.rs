@@ -25,7 +25,7 @@ fn store(folder: &Path) {
 }
 
 /// Flips a bit in the first record under `prefix`.
-fn damage(folder: &Path, family: Family, prefix: &[u8]) {
+pub(crate) fn damage(folder: &Path, family: Family, prefix: &[u8]) {
     let image = stored(folder);
     let (key, value) = image.prefixed(family, prefix).next().expect("it exists");
     let mut value = value.to_vec();
@@ -151,6 +151,10 @@ fn a_damaged_block_costs_the_records_that_are_damaged_and_not_their_neighbours()
     drop(open(folder.path()));
     change_in_table(folder.path(), 1_234);
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
+    assert_eq!(ask(&mut ports[0], queue(7)), Answer::Unreadable);
+    until("the store fails", || store.state() == StoreState::Failed);
+    drop((store, ports));
+    let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let (mut found, mut lost, mut after) = (Vec::new(), 0, None);
     loop {
         let session = Number(7);
@@ -171,11 +175,7 @@ fn a_damaged_block_costs_the_records_that_are_damaged_and_not_their_neighbours()
             .into_iter()
             .eq((1_000..1_400).filter(|number| *number != 1_234))
     );
-    // If compaction hits the block first, the database stops accepting writes.
-    until("it is set aside, or nothing is written", || {
-        let stats = store.stats();
-        stats.damaged == 1 || stats.state == StoreState::Failed
-    });
+    until("it is quarantined", || store.stats().damaged == 1);
 }
 
 /// Forces flushes until compaction hits the damaged file and the store fails.
@@ -214,7 +214,7 @@ fn a_restart_rebuilds_a_store_with_a_damaged_block() {
     let (database, opened) = open(folder.path());
     assert!(!folder.path().join("damaged").exists());
     let names = fs::read_dir(folder.path()).expect("it is a folder").count();
-    assert_eq!(names, 2, "the lock and the records");
+    assert_eq!(names, 3, "the lock, the records and the damaged table");
     let (store, mut ports, database) = start_shared((database, opened), 1, Settings::default());
     let mut lost = 0;
     let mut after = None;

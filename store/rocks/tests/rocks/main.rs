@@ -27,6 +27,7 @@ mod partitions;
 mod readers;
 mod refusals;
 mod repairs;
+mod replicas;
 #[path = "../../../memory/tests/memory/replication.rs"]
 mod replication;
 mod restarts;

@@ -75,7 +75,7 @@ fn unsynced_entries_that_a_restart_finds_no_longer_depend_on_the_wal() {
 }
 
 /// The items of each source in a data directory, which must survive their encoding.
-fn sources(data_dir: &Path) -> Vec<Vec<ImportItem>> {
+pub(crate) fn sources(data_dir: &Path) -> Vec<Vec<ImportItem>> {
     let read = |folder: &PathBuf| {
         let (source, mut items) = (
             ImportSource::open(folder).expect("it is intact"),

@@ -39,7 +39,7 @@ fn data_dir() -> TempDir {
 }
 
 /// The tables of a family, in the order of their first keys.
-fn tables(data_dir: &Path, family: Family) -> Vec<PathBuf> {
+pub(crate) fn tables(data_dir: &Path, family: Family) -> Vec<PathBuf> {
     let records = data_dir.join("store/records");
     let rocks = rocksdb::DB::open_cf_for_read_only(
         &rocksdb::Options::default(),
