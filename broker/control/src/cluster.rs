@@ -66,6 +66,7 @@ use crate::clock::wall_time;
 use crate::shards::LiveAccess;
 
 pub use self::evacuation::{EvacuationError, EvacuationOrder, EvacuationState, EvacuationView};
+pub use self::first_copy::set_aside_damaged_tables;
 pub use self::join::{JoinError, Joined};
 pub use self::level::RefusedNode;
 pub use self::nodes::DepartureError;

@@ -51,6 +51,7 @@ pub use cluster::{
     Discovery, EvacuationError, EvacuationOrder, EvacuationState, EvacuationView, FeaturesView,
     FromNode, JoinError, Joined, MemberState, MemberView, NodeFeatures, NodePartitions,
     PartitionsView, RefusedNode, TlsFailure, Unready, find_older_node, read_seeds,
+    set_aside_damaged_tables,
 };
 pub use cluster_link::NodeId;
 pub use control::{Control, ControlSettings, StartError};
@@ -68,5 +69,5 @@ pub use shards::{
     LoopMetrics, Mailboxes, MemoryBudget, Node, NotReady, ShardMetrics, Snapshot, TraceEvents,
     TraceSender,
 };
-pub use store_rocks::{CLUSTER_STATE, prepare_to_join};
+pub use store_rocks::{CLUSTER_STATE, damage_found_at, prepare_to_join};
 pub use sync::{locked, read_locked, write_locked};

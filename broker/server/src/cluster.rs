@@ -3,8 +3,8 @@
 pub(crate) mod address;
 mod upgrade;
 
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write as _};
+use std::fs;
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -14,11 +14,12 @@ use broker_config::Config;
 use broker_config::value::{Auto, Limit, NodeRole};
 use broker_control::{
     CLUSTER_STATE, ClusterStart, ClusterTls, Control, Discovery, JoinGate, Secret, random_bytes,
+    write_private,
 };
 use cluster_link::{FeatureLevel, KeyFile, NodeId};
 use shard_runtime::{ClusterPorts, ClusterSettings, ReplicatedMode, SharedTls};
 use shard_tls::TicketKeyring;
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::transports::Certificates;
 
@@ -27,6 +28,9 @@ pub(crate) const CONSENSUS: &str = "consensus";
 
 /// Exists in the data directory from a node's first start until it admits clients, so that a restart does not end the wait.
 const JOINING: &str = ".joining";
+
+/// Exists from when a damaged table of users, bans or ACL rules is set aside until another node has sent its own.
+const COPYING: &str = ".copying";
 
 /// Everything that this node needs to join its cluster.
 pub(crate) struct Membership {
@@ -109,7 +113,7 @@ fn is_joining(config: &Config) -> std::io::Result<bool> {
     }
     let data_dir = Path::new(&config.node.data_dir);
     if !data_dir.join(CONSENSUS).exists() {
-        broker_control::write_private(&data_dir.join(JOINING), b"")?;
+        write_private(&data_dir.join(JOINING), b"")?;
     }
     Ok(data_dir.join(JOINING).exists())
 }
@@ -118,6 +122,13 @@ fn is_joining(config: &Config) -> std::io::Result<bool> {
 pub(crate) async fn until_joined(config: &Config, control: &Control) {
     control.until_joined(config.cluster.join_wait.0).await;
     discard(config, JOINING);
+    discard(config, COPYING);
+}
+
+/// See [`broker_control::set_aside_damaged_tables`].
+pub(crate) fn set_aside_damaged_database(config: &Config) -> std::io::Result<bool> {
+    let data_dir = Path::new(&config.node.data_dir);
+    broker_control::set_aside_damaged_tables(data_dir, &data_dir.join(COPYING))
 }
 
 /// Deletes a file of the data directory that has served its purpose. If it stays, the next start tries again.
@@ -167,8 +178,10 @@ impl Membership {
     }
 
     /// Closed if this node must wait for the cluster's settings.
-    pub(crate) fn gate(&self) -> JoinGate {
-        if self.is_joining {
+    pub(crate) fn gate(&self, config: &Config) -> JoinGate {
+        if Path::new(&config.node.data_dir).join(COPYING).exists() {
+            JoinGate::closed_until_copied()
+        } else if self.is_joining {
             JoinGate::closed()
         } else {
             JoinGate::default()
@@ -238,16 +251,31 @@ impl Membership {
 /// node also increments it whenever a peer that it had removed returns.
 const INCARNATION_GAP: u64 = 1000;
 
-/// Loads or generates the node ID, and persists it with a higher incarnation number.
-fn next_identity(file: &Path) -> anyhow::Result<Identity> {
-    let former = match fs::read_to_string(file) {
-        Ok(text) => Some(
-            parse(&text)
-                .context("the file is damaged; if you delete it, this becomes a new node")?,
-        ),
-        Err(error) if error.kind() == ErrorKind::NotFound => None,
+/// The file beside `node` that holds its line twice. Versions up to 0.5.0 would refuse a checksum in `node` itself.
+const IDENTITY_COPY: &str = ".node";
+
+/// The stored identity, from its copy if the file is damaged.
+fn read_identity(file: &Path) -> anyhow::Result<Option<Identity>> {
+    let found = match fs::read(file) {
+        Ok(bytes) => parse(&bytes),
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error.into()),
     };
+    let copy = fs::read(file.with_file_name(IDENTITY_COPY)).unwrap_or_default();
+    let (first, second) = copy.split_at(copy.len() / 2);
+    // With another incarnation, the copy is not of this file.
+    let copy =
+        parse(first).filter(|copy| first == second && found.is_none_or(|it| it.run == copy.run));
+    if copy.is_some() && copy != found {
+        warn!(code = "node_id_damaged", file = %file.display(), "The file with the node ID is damaged, and is restored from its copy");
+    }
+    let damaged = "the file is damaged; if you delete it, this becomes a new node";
+    copy.or(found).context(damaged).map(Some)
+}
+
+/// Loads or generates the node ID, and persists it with a higher incarnation number.
+fn next_identity(file: &Path) -> anyhow::Result<Identity> {
+    let former = read_identity(file)?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = u64::try_from(now.unwrap_or_default().as_millis())?;
     let identity = match former {
@@ -261,16 +289,17 @@ fn next_identity(file: &Path) -> anyhow::Result<Identity> {
         },
     };
     // Write atomically, before any peer can see the new number.
-    let temporary: PathBuf = file.with_extension("new");
-    let mut written = File::create(&temporary)?;
-    written.write_all(format!("{} {}\n", identity.node, identity.run).as_bytes())?;
-    written.sync_all()?;
-    fs::rename(&temporary, file)?;
+    let line = format!("{} {}\n", identity.node, identity.run);
+    write_private(file, line.as_bytes())?;
+    write_private(
+        &file.with_file_name(IDENTITY_COPY),
+        line.repeat(2).as_bytes(),
+    )?;
     Ok(identity)
 }
 
-fn parse(text: &str) -> Option<Identity> {
-    let (node, run) = text.trim().split_once(' ')?;
+fn parse(line: &[u8]) -> Option<Identity> {
+    let (node, run) = str::from_utf8(line).ok()?.trim().split_once(' ')?;
     Some(Identity {
         node: NodeId::parse(node)?,
         run: run.parse().ok()?,
@@ -299,7 +328,25 @@ mod tests {
             next_identity(&file).unwrap().run,
             later.run + INCARNATION_GAP
         );
+        fs::remove_file(folder.path().join(IDENTITY_COPY)).unwrap();
         fs::write(&file, "nonsense").unwrap();
         assert!(next_identity(&file).is_err());
+    }
+
+    #[test]
+    fn a_node_keeps_its_id_if_either_file_is_damaged() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("node");
+        let node = next_identity(&file).unwrap().node;
+        for damaged in [&file, &folder.path().join(IDENTITY_COPY)] {
+            for replacement in [b'0', b'1', 0xff] {
+                let mut bytes = fs::read(damaged).unwrap();
+                bytes[3] = replacement;
+                fs::write(damaged, bytes).unwrap();
+                assert_eq!(next_identity(&file).unwrap().node, node);
+            }
+        }
+        fs::remove_file(&file).unwrap();
+        assert_ne!(next_identity(&file).unwrap().node, node);
     }
 }

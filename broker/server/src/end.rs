@@ -76,7 +76,7 @@ impl Shutdown<'_> {
     ) -> anyhow::Error {
         error!(
             code = "disk_failed",
-            cause, "Skein is exiting after a disk error, so that its supervisor restarts it"
+            cause, "Skein is stopping after a disk error, and needs a restart"
         );
         _ = timeout(FAILED_PREPARE_TIME, prepare_shutdown(control, integration)).await;
         // The disk error is the one to report.

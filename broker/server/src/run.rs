@@ -17,7 +17,7 @@ use broker_config::{AlarmsConfig, Config, Loaded};
 use broker_control::{
     AccessChain, AlarmLimits, AuthSettings, Checkpoints, Control, ControlSettings, CorsPolicy,
     DynamicAccess, LogLevels, Mailboxes, MemoryBudget, MonitoringSettings, Node, ReloadRequest,
-    random_bytes,
+    damage_found_at, random_bytes,
 };
 use broker_integration::Integration;
 use ipnet::IpNet;
@@ -41,7 +41,7 @@ use crate::{
     telemetry,
 };
 
-/// Runs until a signal ends the broker.
+/// Runs until a signal ends the broker. If it finds its store damaged, it starts again to rebuild that.
 ///
 /// # Errors
 ///
@@ -53,6 +53,21 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
         loaded.map_err(|error| anyhow!("the configuration is invalid\n{error}"))
     };
     let loaded = load().map_err(|error| crate::migration::with_hint(error, file))?;
+    let found_at = || damage_found_at(loaded.config.node.data_dir.as_ref());
+    let before = found_at();
+    let outcome = run_loaded(&loaded, file, load);
+    // Only new damage, because a rebuild that has failed would fail again.
+    if found_at().is_some_and(|at| Some(at) != before) && !Signals::has_arrived() {
+        service::restart();
+    }
+    outcome
+}
+
+fn run_loaded(
+    loaded: &Loaded,
+    file: Option<&Path>,
+    load: impl Fn() -> anyhow::Result<Loaded> + Copy,
+) -> anyhow::Result<Outcome> {
     let config = &loaded.config;
     let mut cores = cores::assign_here(config)?;
     data_dir::prepare(&config.node.data_dir)?;
@@ -72,7 +87,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
             (log_levels.change)(&log.level.to_string()).map_err(anyhow::Error::msg)?;
         }
     }
-    let loaded = restored.as_ref().unwrap_or(&loaded);
+    let loaded = restored.as_ref().unwrap_or(loaded);
     let upgraded = former_defaults::keep(loaded).then(load).transpose()?;
     let loaded = upgraded.as_ref().unwrap_or(loaded);
     // The main thread keeps its full affinity set, which `available_cores` reads.
@@ -235,11 +250,18 @@ fn open_database(
     config: &Config,
     membership: Option<&Membership>,
 ) -> anyhow::Result<DynamicAccess> {
-    let mut dynamic =
-        DynamicAccess::open(config.node.data_dir.as_ref()).context("`node.data_dir`")?;
+    let open = || DynamicAccess::open(config.node.data_dir.as_ref());
+    let opened = open().or_else(|error| {
+        if membership.is_some() && cluster::set_aside_damaged_database(config)? {
+            open()
+        } else {
+            Err(error)
+        }
+    });
+    let mut dynamic = opened.context("`node.data_dir`")?;
     if let Some(membership) = membership {
         dynamic.secret = membership.secret();
-        dynamic.gate = membership.gate();
+        dynamic.gate = membership.gate(config);
     }
     access::bootstrap_users(config, &dynamic.users)?;
     Ok(dynamic)

@@ -1,9 +1,13 @@
-//! Notifications to the service manager, such as systemd.
+//! Notifications to the service manager, such as systemd, and a restart without one.
 
 use core::time::Duration;
-use std::io;
+use std::ffi::OsStr;
 use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+use std::{env, fs, io};
 
 use broker_config::Config;
 use broker_control::Control;
@@ -34,6 +38,20 @@ pub(crate) fn reloading() {
 /// Reports that shutdown has begun.
 pub(crate) fn stopping() {
     send(&[NotifyState::Stopping]);
+}
+
+/// Replaces this process by a new run of the same command. Returns if that fails, or if a service manager has been told of
+/// the shutdown and so expects an exit.
+pub(crate) fn restart() {
+    // Unlike `env::args_os`, this includes the arguments of a bundled dynamic loader, which is then the executable.
+    if env::var_os("NOTIFY_SOCKET").is_none()
+        && let (Ok(program), Ok(line)) = (env::current_exe(), fs::read("/proc/self/cmdline"))
+        && let Some(line) = line.strip_suffix(&[0])
+    {
+        let mut words = line.split(|byte| *byte == 0).map(OsStr::from_bytes);
+        let name = words.next().unwrap_or_default();
+        _ = Command::new(program).arg0(name).args(words).exec();
+    }
 }
 
 /// Asks the service manager not to kill the process for at least `time` from now.
@@ -96,7 +114,7 @@ fn send(state: &[NotifyState<'_>]) {
 }
 
 fn notify(state: &[NotifyState<'_>]) -> io::Result<()> {
-    let socket = std::env::var_os("NOTIFY_SOCKET").unwrap_or_default();
+    let socket = env::var_os("NOTIFY_SOCKET").unwrap_or_default();
     // `@` marks an abstract socket in sd_notify(3); the library would take it for a path.
     let Some(name) = socket.as_encoded_bytes().strip_prefix(b"@") else {
         return sd_notify::notify(state);

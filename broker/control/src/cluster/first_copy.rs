@@ -1,13 +1,45 @@
-//! Whether a new node still lacks the cluster's users, bans and ACL rules.
+//! Whether a new or damaged node still lacks the cluster's users, bans and ACL rules.
 //!
 //! Until it has them it sends no heartbeats, so it is not ready and gets no partitions: a leader authenticates the
 //! persistent clients of all nodes.
 
+use std::io;
+use std::path::Path;
+
 use broker_consensus::Consensus;
+use store_rocks::KvTable;
+use tracing::warn;
 
 use super::Cluster;
-use super::nodes::Nodes;
+use super::nodes::{Nodes, known_peers};
 use crate::access::JoinGate;
+use crate::files::write_private;
+
+/// Sets aside the damaged tables of users, bans and ACL rules, if the node has peers to copy them from. Returns whether there
+/// were any. Before that it creates `marker`, which must keep the gate [closed](JoinGate::closed_until_copied).
+///
+/// # Errors
+///
+/// If the data directory can't be written.
+pub fn set_aside_damaged_tables(data_dir: &Path, marker: &Path) -> io::Result<bool> {
+    let mut has_found = false;
+    if known_peers::read(&data_dir.join("nodes")).is_empty() {
+        return Ok(false);
+    }
+    for table in ["users", "bans", "rules"].map(|name| data_dir.join(name)) {
+        if let Some(error) = KvTable::find_damage(&table) {
+            warn!(
+                code = "database_damaged",
+                error,
+                "A table of the built-in database is damaged, and is copied from another node"
+            );
+            write_private(marker, b"")?;
+            KvTable::set_aside(&table, &format!("{error}; it is copied from another node"))?;
+            has_found = true;
+        }
+    }
+    Ok(has_found)
+}
 
 impl Cluster {
     /// See [`awaits_database`].

@@ -150,15 +150,17 @@ impl Imports {
         self.state
             .send_modify(|state| state.is_pending &= state.map_id() != Some(map));
         for folder in folders {
-            transfer
+            let is_salvage = transfer
                 .send_source(folder.clone(), ImportPhase::Messages, map)
                 .await?;
+            let retire = if is_salvage {
+                ImportSource::quarantine
+            } else {
+                ImportSource::delete
+            };
             let source = folder.display().to_string();
-            spawn_blocking(move || ImportSource::delete(&folder)).await??;
-            info!(
-                code = "import_finished",
-                source, "An import is committed, and its source is deleted"
-            );
+            spawn_blocking(move || retire(&folder)).await??;
+            info!(code = "import_finished", source, "An import is committed");
         }
         Ok(())
     }

@@ -191,7 +191,7 @@ def test_a_damaged_session_is_set_aside_with_its_queue_and_raises_an_alarm(idle)
     end(broker, False)
     for table in (broker.folder / "data/store/records").glob("*.sst"):
         table.write_bytes(table.read_bytes().replace(b"victim", b"VICTIM"))
-    broker.expect_log("record_damaged|records_quarantined|block_damaged|store_damaged")
+    broker.expect_log("record_damaged|records_quarantined|block_damaged|store_damaged|store_mending|store_unreadable")
     broker.start()
     until(lambda: "store_damaged/records" in str(ok(broker, "GET", "/alarms")), "there is an alarm", 30, 0.2)
     end(broker, False)

@@ -126,19 +126,23 @@ def test_a_leader_quarantines_its_copies_and_deletes_no_other(start, tmp_path, i
         wait_until_settled(nodes)
         until(lambda: all(map(has_applied, nodes)), "every replica has applied the entries", 60, 0.2)
     crash()
+    # The import leaves out the entry that fails its checksum, and replicates the one that can't be decoded.
     for node in nodes:
         damage_two(node)
+        (node.folder / "data/store/damaged").touch()
     start_all(nodes)
+    until(lambda: not any(any(it.folder.glob("data/imports/*")) for it in nodes), "the copies are merged", 60, 0.2)
     wait_until_settled(nodes)
     target.start()
     assert target.bodies(3) == INTACT
     await_metrics(nodes[0], ACTION, {"queuing": 0, "queuing_bytes": 0, "dead_letters": 0})
     leader = max(nodes, key=lambda it: it.metrics()['skein_action_success_total{id="http:a"}'])
-    await_quarantine(leader, 2)
+    await_quarantine(leader, 1)
     until(lambda: ALARM in alarms(leader), "there is an alarm", 60, 0.2)
     end(leader, False)
-    assert_two_are_quarantined(leader)
+    (quarantined,) = data(leader, 1, "check", "--data-dir", "data")["quarantined"]
+    assert quarantined["wrong"] == "the rule output in it can't be decoded"
     nodes.remove(leader)
     until(
-        lambda: any(it.metrics()["skein_store_quarantined"] == 2 for it in nodes), "its successor reads them", 60, 0.2
+        lambda: any(it.metrics()["skein_store_quarantined"] == 1 for it in nodes), "its successor reads it", 60, 0.2
     )

@@ -19,6 +19,7 @@ use crate::sync::locked;
 pub struct JoinGate {
     is_closed: watch::Sender<bool>,
     progress: Arc<Mutex<Progress>>,
+    needs_copy: bool,
 }
 
 /// What has arrived from other nodes since the start.
@@ -38,8 +39,22 @@ impl JoinGate {
     pub fn closed() -> Self {
         Self {
             is_closed: watch::Sender::new(true),
-            progress: Arc::default(),
+            ..Self::default()
         }
+    }
+
+    /// Like [`Self::closed`], but no time limit opens it: the node has lost users, bans or rules.
+    #[must_use]
+    pub fn closed_until_copied() -> Self {
+        Self {
+            needs_copy: true,
+            ..Self::closed()
+        }
+    }
+
+    /// Whether it must stay closed until another node has sent its database.
+    pub(crate) fn awaits_copy(&self) -> bool {
+        self.needs_copy && self.sources().is_empty()
     }
 
     pub(crate) fn is_closed(&self) -> bool {

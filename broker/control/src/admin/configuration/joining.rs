@@ -105,7 +105,7 @@ pub(crate) async fn until_joined(shared: &Shared, wait: Duration) {
 async fn until_wait_is_over(cluster: &Cluster, gate: &JoinGate, wait: Duration) {
     let mut since = Instant::now();
     loop {
-        if cluster.awaits_member(gate) {
+        if cluster.awaits_member(gate) || gate.awaits_copy() {
             since = Instant::now();
         } else if since.max(gate.copied_at().unwrap_or(since)).elapsed() >= wait {
             return;
@@ -120,7 +120,8 @@ async fn log_progress(shared: &Shared, cluster: &Cluster) -> ! {
     loop {
         sleep(LOG_INTERVAL).await;
         let copied_at = dynamic.gate.copied_at();
-        if copied_at.is_some() || cluster.awaits_member(&dynamic.gate) {
+        if copied_at.is_some() || cluster.awaits_member(&dynamic.gate) || dynamic.gate.awaits_copy()
+        {
             let [users, bans, rule_lists] = dynamic.record_counts();
             let idle_s = copied_at.unwrap_or(started).elapsed().as_secs();
             info!(

@@ -66,13 +66,13 @@ impl Transfer {
     }
 
     /// Imports the sessions or the messages in `folder`, and returns once they are committed under
-    /// `map`.
+    /// `map`. The result tells whether a damaged copy was needed for any partition.
     pub(super) async fn send_source(
         &self,
         folder: PathBuf,
         phase: ImportPhase,
         map: MapId,
-    ) -> io::Result<()> {
+    ) -> io::Result<bool> {
         let source = spawn_blocking(move || ImportSource::open(&folder)).await??;
         let origin = source
             .map()
@@ -90,6 +90,8 @@ impl Transfer {
             BTreeSet::new()
         };
         let partitions = self.map(map)?.partition_count();
+        let is_needed = skipped.len() < partitions.into();
+        let is_salvage = is_needed && source.is_incomplete();
         let (sender, mut rounds) = mpsc::channel(1);
         let mut history = SharedHistory::new(self.clone(), map);
         let is_skipped = move |from: Option<u16>, record: &ImportRecord| {
@@ -108,13 +110,13 @@ impl Transfer {
         }
         drop(rounds);
         let damaged = sent.and(reader.await?)?;
-        if damaged > 0 {
+        if is_needed && damaged > 0 {
             warn!(
                 code = "import_damaged",
                 damaged, "An import has skipped damaged records"
             );
         }
-        Ok(())
+        Ok(is_salvage)
     }
 
     /// The latest version of a map. Fails once this node no longer uses that map.

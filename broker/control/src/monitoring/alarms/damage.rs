@@ -1,4 +1,4 @@
-//! The alarm for writes that recovery found lost in a damaged write-ahead log.
+//! The alarm for the damage that a start has found in a database.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::conditions::{Condition, State};
 
-/// Reports of lost writes, each with the folder that holds it. Deleting that folder acknowledges the loss.
+/// Reports of damage, each with the folder that holds it. Deleting that folder acknowledges the loss.
 #[derive(Debug)]
 pub(super) struct DataLossReports(Vec<(PathBuf, String)>);
 
@@ -24,10 +24,7 @@ impl DataLossReports {
     pub(super) fn condition(&self) -> Option<Condition> {
         let open = self.0.iter().filter(|(folder, _)| folder.exists());
         let sentence = |(folder, report): &(PathBuf, String)| {
-            format!(
-                "{report} and recovered; delete {} to clear this alarm",
-                folder.display()
-            )
+            format!("{report}; delete {} to clear this alarm", folder.display())
         };
         let sentences: Vec<_> = open.map(sentence).collect();
         (!sentences.is_empty()).then(|| Condition {

@@ -1,0 +1,130 @@
+"""A damaged replica is copied again from the others, and the last copy is salvaged."""
+
+import re
+import shutil
+
+import pytest
+
+from bridges import alarms, ok
+from broker import until
+from replicated import collect, form, lose, start_all, store_session, wait_until_replicated
+
+pytestmark = pytest.mark.skein
+SMALL = {"cluster.partitions": 12}
+WARNINGS = "damaged|store_mending|store_unreadable|store_failed|disk_failed|shard_halted|under_replicated"
+# One in each partition, so that every leader reads a queue.
+DEVICES = [f"device-{number:02}" for number in (0, 1, 2, 4, 9, 11, 14, 24, 26, 29, 31, 32)]
+EACH = 10
+
+
+def payloads(device):
+    return [f"<{device}:{number}>".ljust(500, ".") for number in range(EACH)]
+
+
+def fill_and_kill(nodes, victims):
+    """Leaves a queue for each device in the tables of all nodes, and kills `victims`."""
+    for device in DEVICES:
+        store_session(nodes[0], device, (device, 1))
+    nodes[0].client("p").publish_many((device, it) for device in DEVICES for it in payloads(device))
+
+    def has_all(node):
+        # A checkpoint moves the write-ahead log into tables.
+        done = node.cli("data", "checkpoint", "flush", "--config", str(node.config_file()))
+        assert done.returncode == 0, done.stderr
+        flushed = node.folder / "data/checkpoints/flush"
+        found = b"".join(it.read_bytes() for it in tables(flushed, "queue"))
+        shutil.rmtree(flushed)
+        return all(payloads(device)[-1].encode() in found for device in DEVICES)
+
+    until(lambda: all(map(has_all, nodes)), "every replica has applied the messages", 60, 0.5)
+    for node in nodes:
+        node.expect_log(WARNINGS)
+    for node in victims:
+        node.kill()
+
+
+def tables(data_dir, family):
+    name = re.compile(rb"column\.family\.id.{1,8}?name" + family.encode(), re.DOTALL)
+    return [it for it in data_dir.glob("store/records/*.sst") if name.search(it.read_bytes())]
+
+
+def change(node, device, number):
+    """Changes a byte of a queued message."""
+    intact = f"<{device}:{number}>".encode()
+    for table in tables(node.folder / "data", "queue"):
+        table.write_bytes(table.read_bytes().replace(intact, b"=" + intact[1:]))
+
+
+def zero_sector(path, offset=0):
+    with path.open("r+b") as file:
+        file.seek(offset)
+        file.write(bytes(512))
+
+
+def start_and_heal(nodes, damaged):
+    for node in damaged:
+        node.spawn()
+    until(lambda: all("store_mending" in it.log() for it in damaged), "the damage is found", 60, 0.2)
+    until(lambda: all(it.ready() for it in nodes), "the nodes are ready", 60, 0.2)
+    until(lambda: not any(any(it.folder.glob("data/imports/*")) for it in nodes), "the copies are merged", 60, 0.2)
+    wait_until_replicated(nodes)
+    until(lambda: all("store_damaged" in alarms(it) for it in damaged), "there are alarms", 30, 0.2)
+
+
+def test_two_damaged_nodes_of_three_are_refilled(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle, SMALL)
+    fill_and_kill(nodes, nodes[1:])
+    for device in DEVICES:
+        change(nodes[1], device, 3)
+    for table in (nodes[2].folder / "data/store/records").glob("*.sst"):
+        zero_sector(table)
+    start_and_heal(nodes, nodes[1:])
+    assert "store_mending" not in nodes[0].log()
+    assert not any((it.folder / "data/imports.damaged").exists() for it in nodes)
+    lose(nodes[0])
+    for device in DEVICES:
+        assert collect(nodes[1], device, EACH) == payloads(device)
+
+
+def test_the_only_two_copies_complete_each_other(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle, SMALL, shards=(1, 2))
+    fill_and_kill(nodes, nodes)
+    for index, node in enumerate(nodes):
+        for device in DEVICES[index::2]:
+            change(node, device, 3)
+    start_and_heal(nodes, nodes)
+    for device in DEVICES:
+        assert sorted(collect(nodes[0], device, EACH)) == payloads(device)
+
+
+def test_the_last_copy_is_salvaged_and_its_damaged_table_is_kept(start, tmp_path, idle):
+    (node,) = nodes = form(start, tmp_path, idle, SMALL, shards=(2,))
+    fill_and_kill(nodes, nodes)
+    change(node, DEVICES[0], 3)
+    start_and_heal(nodes, nodes)
+    for device in DEVICES:
+        intact = [it for it in payloads(device) if not it.startswith(f"<{DEVICES[0]}:3>")]
+        assert collect(node, device, len(intact)) == intact
+    (kept,) = node.folder.glob("data/store/records.damaged/*/*.sst")
+    assert f"={DEVICES[0]}:3>".encode() in kept.read_bytes()
+    assert any(node.folder.glob("data/imports.damaged/*/*/CURRENT"))
+
+
+def test_a_node_gets_its_id_its_map_and_its_bans_back(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle, SMALL | {"cluster.join_wait": "1s"})
+    node, data = nodes[2], nodes[2].folder / "data"
+    ok(nodes[0], "POST", "/banned", {"as": "clientid", "who": "mallory"})
+    until(lambda: ok(node, "GET", "/banned")["data"], "the ban is replicated")
+    node.kill()
+    node.expect_log(WARNINGS)
+    identity = (data / "node").read_text()
+    (data / "node").write_text(("1" if identity[0] == "0" else "0") + identity[1:])
+    state = data / "consensus/state.json"
+    state.write_text(re.sub(r'"revision":\d', '"revision":99', state.read_text(), count=1))
+    for manifest in data.glob("bans/MANIFEST-*"):
+        zero_sector(manifest)
+    start_all([node])
+    assert [it["who"] for it in ok(node, "GET", "/banned")["data"]] == ["mallory"]
+    assert all(it in node.log() for it in ("node_id_damaged", "config_log_damaged", "database_damaged"))
+    assert (data / "node").read_text().split()[0] == identity.split()[0]
+    wait_until_replicated(nodes)
