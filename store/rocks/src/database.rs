@@ -44,6 +44,7 @@ impl Default for Options {
 }
 
 /// A store's database, opened exclusively by this process.
+#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 pub struct Database {
     // Declared first, so that it closes before the lock is released.
     rocks: DB,
@@ -60,6 +61,8 @@ pub struct Database {
     /// Whether it is the store of a cluster node.
     pub(crate) is_replica: bool,
     pub(crate) is_read_only: bool,
+    /// Whether the store is known to be damaged, and could not be rebuilt.
+    pub(crate) is_rebuild_postponed: bool,
     /// The folder of a salvaged copy that is read instead of the store, and the number of blocks that it lacks.
     pub(crate) salvaged: Option<(TemporaryFolder, u64)>,
     opened_at: Instant,
@@ -96,6 +99,7 @@ impl Database {
             writer: OnceLock::new(),
             is_replica: false,
             is_read_only: false,
+            is_rebuild_postponed: false,
             salvaged: None,
             opened_at: Instant::now(),
             space_checked_ms: AtomicU64::new(0),

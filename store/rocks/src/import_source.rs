@@ -101,7 +101,7 @@ impl ImportSource {
         self.map.as_deref()
     }
 
-    /// The epoch and index of a partition's last log entry; zeros if its log was unreadable.
+    /// The epoch and index of a partition's last readable log entry; zeros if there was none.
     #[must_use]
     pub fn last_entry(&self, partition: u16) -> (u64, u64) {
         self.logs.get(&partition).copied().unwrap_or_default()

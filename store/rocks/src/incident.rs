@@ -28,6 +28,16 @@ impl Incident {
         Ok(Self(originals))
     }
 
+    /// Damage that is still in the database. It has only a report.
+    pub(crate) fn pending(database: &Path) -> Self {
+        Self(Self::folder_of(database).join("pending"))
+    }
+
+    /// Deletes the report, if there is one.
+    pub(crate) fn withdraw(&self) {
+        _ = fs::remove_file(self.0.with_extension(REPORT));
+    }
+
     pub(crate) fn count_of_last_day(database: &Path) -> usize {
         let is_recent = |found: &fs::Metadata| {
             let age = found.modified().ok().and_then(|it| it.elapsed().ok());

@@ -70,7 +70,7 @@ pub(crate) use group::Group;
 pub use import::{Existing, ImportError, Imported, import, restore, take_import_discards, verify};
 pub use import_source::{ImportPhase, ImportSource, VisitItem};
 pub use kv_table::{Entry, KvTable, KvTableError};
-pub use open::{OpenError, Opened};
+pub use open::{OpenError, Opened, REPEATED_DAMAGE};
 pub use port::{Port, Wake};
 pub use rebuild::damage_found_at;
 pub use repair::{RepairError, Repaired, repair};

@@ -33,6 +33,9 @@ pub(crate) const CURRENT: &str = "CURRENT";
 /// The advice in errors about damage.
 const REPAIR: &str = "`skein data repair` saves what is readable";
 
+/// How the message of [`OpenError::RepeatedDamage`] begins. Another start would fail in the same way.
+pub const REPEATED_DAMAGE: &str = "the store keeps getting damaged";
+
 /// Why a store cannot be opened. No record has changed; only with [`OpenError::Database`] and [`OpenError::Meta`]
 /// may recovery have modified files.
 #[derive(Debug, Error)]
@@ -89,8 +92,8 @@ pub enum OpenError {
         /// The directory.
         folder: PathBuf,
     },
-    /// A replica's store is damaged again, after several rebuilds within a day.
-    #[error("the store keeps getting damaged; replace the disk, or delete {} to try again", reports.display())]
+    /// A replica's store is damaged again, after several attempts to rebuild it within a day.
+    #[error("{REPEATED_DAMAGE}; replace the disk, or delete {} to try again", reports.display())]
     RepeatedDamage {
         /// The folder with the reports of the rebuilds.
         reports: PathBuf,
@@ -145,7 +148,7 @@ impl Database {
     ) -> Result<(Self, Opened), OpenError> {
         let lock = lock(folder)?;
         salvage_log(folder)?;
-        rebuild(folder, options, is_replica)?;
+        let is_postponed = rebuild(folder, options, is_replica)?;
         let open = || Self::open_records(folder, folder.join(RECORDS), options, seed, None);
         let (mut database, opened) = match open() {
             Err(error) if is_replica && error.is_damage() => {
@@ -157,6 +160,7 @@ impl Database {
             other => other,
         }?;
         (database.lock, database.is_replica) = (Some(lock), is_replica);
+        database.is_rebuild_postponed = is_postponed;
         partitions::resolve_salvage(folder, &database)?;
         Ok((database, opened))
     }

@@ -7,11 +7,14 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
+use nix::sys::statvfs::statvfs;
+use rocksdb::DB;
 use store_model::{Family, Sink};
 use tracing::{error, warn};
 
 use crate::checkpoint::sync_folder;
-use crate::data_dir::{STORE, copy_file};
+use crate::data_dir::{STORE, copy_file, create_private};
+use crate::families::base_options;
 use crate::incident::Incident;
 use crate::limits::{IMPORT_GROUP_BYTES, REBUILDS_PER_DAY_MAX};
 use crate::open::{CURRENT, RECORDS, failed, stored_format};
@@ -37,7 +40,7 @@ pub fn damage_found_at(data_dir: &Path) -> Option<SystemTime> {
 
 impl Database {
     /// If the error reports damage, fails the store and requests a rebuild. A replica also gives up a table that the
-    /// device cannot read.
+    /// device cannot read. After a failed rebuild, only the reads that meet the damage fail.
     pub(crate) fn note_damage(&self, text: &str) {
         let is_unreadable = text.contains("While pread") && text.contains("Input/output error");
         if !(text.contains("Corruption") || self.is_replica && is_unreadable) {
@@ -47,7 +50,7 @@ impl Database {
         let Some(folder) = self
             .path()
             .parent()
-            .filter(|_| is_first && !self.is_read_only)
+            .filter(|_| is_first && !self.is_read_only && !self.is_rebuild_postponed)
         else {
             return;
         };
@@ -76,15 +79,20 @@ pub(crate) fn request_rebuild(folder: &Path, cause: &str) -> io::Result<()> {
 /// If a rebuild is requested, copies all readable records of the locked store, and atomically swaps in the copy. The
 /// damaged tables are kept. Safe to repeat after a crash.
 ///
-/// Only a replica goes on without a whole table or the manifest. On a standalone broker that is the operator's decision.
-pub(crate) fn rebuild(folder: &Path, options: Options, is_replica: bool) -> Result<(), OpenError> {
+/// Only a replica drops a whole table or the manifest. On a standalone broker that is the operator's decision.
+/// Returns whether the rebuild is postponed: a standalone broker that can't rebuild uses its store as it is.
+pub(crate) fn rebuild(
+    folder: &Path,
+    options: Options,
+    is_replica: bool,
+) -> Result<bool, OpenError> {
     let (mark, records, work) = (folder.join(MARK), folder.join(RECORDS), folder.join(WORK));
     let Ok(cause) = fs::read(&mark) else {
-        return Ok(());
+        return Ok(false);
     };
     // Check the format first, so that an unsupported store is never modified.
     match stored_format(folder, &records) {
-        Ok(None) if !records.join(CURRENT).exists() => return Ok(()),
+        Ok(None) if !records.join(CURRENT).exists() => return Ok(false),
         Err(error) if !(is_replica && error.is_damage()) => return Err(error),
         _ => {}
     }
@@ -96,25 +104,55 @@ pub(crate) fn rebuild(folder: &Path, options: Options, is_replica: bool) -> Resu
         code = "store_mending",
         "A table of the store is damaged; rewriting all tables"
     );
-    let mut report = vec![format!(
-        "the store was rebuilt after this error: {}",
-        String::from_utf8_lossy(&cause)
-    )];
+    let cause = String::from_utf8_lossy(&cause);
+    let mut report = vec![format!("the store was rebuilt after this error: {cause}")];
     let rebuilt = replace(folder, options, is_replica, &mut report);
     // Removes either the old records or a partial copy.
     let cleared = clear(&work);
     let finished = rebuilt.and_then(|incident| {
         incident.report(&report.join("; "))?;
+        Incident::pending(&records).withdraw();
         fs::remove_file(&mark)?;
         Ok(sync_folder(folder).and(cleared)?)
     });
-    finished.map_err(|error| {
-        if let RepairError::Open(error) = error {
-            return error;
+    match finished {
+        Ok(()) => Ok(false),
+        Err(error) if !is_replica => {
+            warn!(
+                code = "store_not_mended",
+                %error,
+                "The damaged store can't be rebuilt, and is used as it is"
+            );
+            let text = format!("the store is damaged ({cause}) and can't be rebuilt: {error}");
+            // A disk that is too full for the report must not prevent the start.
+            _ = create_private(&Incident::folder_of(&records))
+                .and_then(|()| Incident::pending(&records).report(&text));
+            Ok(true)
         }
-        let (folder, reason) = (folder.into(), format!("rebuild after damage: {error}"));
-        OpenError::Database { folder, reason }
-    })
+        Err(RepairError::Open(error)) => Err(error),
+        Err(error) => {
+            let (folder, reason) = (folder.into(), format!("rebuild after damage: {error}"));
+            Err(OpenError::Database { folder, reason })
+        }
+    }
+}
+
+/// Fails unless the device has room for a copy of the tables and logs.
+fn check_room(records: &Path) -> io::Result<()> {
+    let mut needed = 0;
+    for entry in fs::read_dir(records)? {
+        let path = entry?.path();
+        if has_extension(&path, "sst") || has_extension(&path, "log") {
+            needed += path.metadata()?.len();
+        }
+    }
+    let device = statvfs(records)?;
+    let free = device.blocks_available() * device.fragment_size();
+    if free < needed {
+        let text = format!("it needs {needed} bytes of free space, and there are {free}");
+        return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+    }
+    Ok(())
 }
 
 fn replace(
@@ -125,27 +163,35 @@ fn replace(
 ) -> Result<Incident, RepairError> {
     let (records, work) = (folder.join(RECORDS), folder.join(WORK));
     let (links, scratch) = (work.join(LINKS), work.join(SCRATCH));
-    clear(&work)?;
-    if is_replica {
+    // Without a manifest, obsolete logs are replayed too, so the copy does not replace any original.
+    let keeps_all = DB::list_cf(&base_options(), &records).is_err();
+    let incident = if is_replica {
+        // Created first, so that an attempt counts even if it fails or crashes.
+        let incident = Incident::create(&records)?;
+        clear(&work)?;
         mark_incomplete(folder)?;
         let database = recover(&records, &work, options, report)?;
         if !restore_meta(&database)? {
             mark_imported(&scratch)?;
         }
         report.push("this node copies its partitions from the other replicas".into());
+        incident
     } else {
-        mark_salvaged(folder)?;
+        clear(&work)?;
+        check_room(&records)?;
         let mut blocks = DamagedBlocks::default();
         blocks.salvage(&records, &links, options)?;
         report.extend(blocks.describe());
         link(&records, &links, |name| has_extension(name, "log"))?;
         copy(folder, &links, &scratch, options)?;
-    }
-    let incident = Incident::create(&records)?;
+        mark_salvaged(folder)?;
+        Incident::create(&records)?
+    };
     for entry in fs::read_dir(&records)? {
         let name = entry?.file_name();
         // Its link was replaced or removed.
-        if has_extension(name.as_ref(), "sst") && !links.join(&name).is_symlink() {
+        let is_damaged = has_extension(name.as_ref(), "sst") && !links.join(&name).is_symlink();
+        if is_damaged || keeps_all && records.join(&name).is_file() {
             let (table, kept) = (records.join(&name), incident.originals().join(name));
             fs::hard_link(&table, &kept).or_else(|_| copy_file(&table, &kept))?;
         }

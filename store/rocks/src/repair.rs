@@ -185,9 +185,13 @@ pub(crate) fn recover(
     let salvaged = blocks.salvage(records, &links, options);
     damage.extend(blocks.describe());
     if let Err(error) = salvaged {
-        let (OpenError::Damaged { reason, .. } | OpenError::Database { reason, .. }) = error else {
+        let (OpenError::Damaged { reason, .. } | OpenError::Database { reason, .. }) = &error
+        else {
             return Err(error.into());
         };
+        if is_environmental(reason) {
+            return Err(error.into());
+        }
         damage.push(reason.replace(&links.display().to_string(), &records.display().to_string()));
         // The manifest is unusable or names an unusable table: `RocksDB` builds one from the tables that it can read.
         for entry in fs::read_dir(&links)? {
@@ -217,6 +221,12 @@ pub(crate) fn recover(
         })?;
     }
     Ok(scratch)
+}
+
+/// Whether an error of `RocksDB` says nothing about the files, such as a full disk or the open file limit.
+fn is_environmental(reason: &str) -> bool {
+    let damage = ["Corruption", "Input/output error", "No such file"];
+    reason.contains("IO error") && !damage.iter().any(|it| reason.contains(it))
 }
 
 /// Whether there is any log or replicated record. The tables of the logs may be lost.

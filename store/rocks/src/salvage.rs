@@ -66,10 +66,13 @@ impl DamagedBlocks {
                         // An emptied block takes two: for its content, and for its checksum.
                         let block = Mismatch::parse(&reason, links)
                             .filter(|_| patches <= 2 * DAMAGED_BLOCKS_MAX);
-                        if block.is_none_or(|block| self.patch(&block).is_err()) {
-                            return Err(OpenError::Damaged { folder, reason });
+                        match block.map(|block| self.patch(&block)) {
+                            Some(Ok(())) => database = open()?,
+                            Some(Err(error)) if !is_unreadable(&error) => {
+                                return Err(OpenError::Folder { folder, error });
+                            }
+                            _ => return Err(OpenError::Damaged { folder, reason }),
                         }
-                        database = open()?;
                     }
                 }
             }
@@ -104,6 +107,11 @@ impl DamagedBlocks {
         }
         file.write_all_at(&patched, block.offset)
     }
+}
+
+/// Whether the table is at fault, and not the place for its copy.
+fn is_unreadable(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::UnexpectedEof || error.raw_os_error() == Some(nix::libc::EIO)
 }
 
 /// Reads a family from `cursor` on, and leaves the last key there.

@@ -1,11 +1,12 @@
 //! Sets data aside: copies it from the store into an import source.
 
+use std::ops::{Bound, ControlFlow};
 use std::path::Path;
 use std::{fs, io};
 
 use store_model::{
     Answer, Family, Number, Operation, PooledBody, Read, Reader, Refcount, Sink, Source as _,
-    WallClock, Writer,
+    Stored, WallClock, Writer,
 };
 use wire_message::Seed;
 
@@ -174,25 +175,33 @@ pub(crate) fn copy_partitions(
     let clock = WallClock::default();
     for partition in 0..=last {
         let answer = Reader::new(view, clock).answer(&Read::LogState { partition });
-        let Answer::LogState(state) = answer.map_err(io::Error::other)? else {
-            continue;
+        let tail = if let Answer::LogState(state) = answer.map_err(io::Error::other)? {
+            let end = state.applied + state.unapplied.len() as u64;
+            LogTail {
+                last: state.epochs.last().map(|(epoch, _)| [*epoch, end]),
+                unapplied: state
+                    .unapplied
+                    .into_iter()
+                    .map(|it| it.data.into())
+                    .collect(),
+            }
+        } else {
+            LogTail::salvage(view, partition)?
         };
-        if let Some((epoch, _)) = state.epochs.last() {
+        if let Some(last) = tail.last {
             let [high, low] = partition.to_be_bytes();
             emit(
                 &[LOG_KEY, high, low],
-                [*epoch, state.applied + state.unapplied.len() as u64]
-                    .map(u64::to_be_bytes)
-                    .as_flattened(),
+                last.map(u64::to_be_bytes).as_flattened(),
             )?;
         }
-        for entry in state.unapplied {
-            let (mut entries, data) = (TableEntries::default(), entry.data);
+        for data in tail.unapplied {
+            let mut entries = TableEntries::default();
             Writer::new(clock, Number(0), 0).apply(
                 &Operation::ApplyLog {
                     partition,
                     index: 0,
-                    data,
+                    data: data.into(),
                 },
                 &mut entries,
             );
@@ -203,6 +212,40 @@ pub(crate) fn copy_partitions(
         }
     }
     Ok(counts)
+}
+
+/// What a source takes from a partition's log.
+#[derive(Default)]
+struct LogTail {
+    /// The epoch and index of the last entry.
+    last: Option<[u64; 2]>,
+    unapplied: Vec<Vec<u8>>,
+}
+
+impl LogTail {
+    /// Reads past the gaps and damaged records of a log. If the applied index is lost, all entries count as unapplied.
+    fn salvage(view: &View<'_>, partition: u16) -> io::Result<Self> {
+        let (mut tail, mut applied) = (Self::default(), 0);
+        let prefix = partition.to_be_bytes();
+        // The trimmed and the applied index sort before the entries.
+        let walked = view.walk(Family::Log, &prefix, Bound::Unbounded, &mut |key, value| {
+            match Stored::decode(Family::Log, key, value) {
+                Ok(Stored::LogTrimmed(_, index) | Stored::LogApplied(_, index)) => {
+                    applied = index.max(applied);
+                }
+                Ok(Stored::LogEntry(found, epoch, data)) => {
+                    tail.last = Some([epoch, found.index]);
+                    if found.index > applied {
+                        tail.unapplied.push(data.to_vec());
+                    }
+                }
+                _ => {}
+            }
+            ControlFlow::Continue(())
+        });
+        walked.map_err(io::Error::other)?;
+        Ok(tail)
+    }
 }
 
 /// The writes of one log entry, without reference counts.

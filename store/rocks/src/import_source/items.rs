@@ -168,23 +168,46 @@ impl Walk<'_, '_> {
                     .filter_map(|it| it[0].key.packet_id),
             );
         }
+        let is_incomplete = self.source.is_incomplete;
+        let supplement = is_incomplete.then(|| stored.clone());
         let imported = ImportedSession {
             session: stored,
             released,
             received,
         };
-        // A copy with a longer log may have further subscriptions.
+        // A copy with a longer log may have further subscriptions, and an incomplete one must hide no other.
         let index = session
             .partition()
             .map_or(0, |it| self.source.last_entry(it).1);
         self.emit(
             (session, &[]),
-            index + 1,
+            if is_incomplete { 1 } else { index + 1 },
             ImportRecord::Session(Box::new(imported)),
         )?;
         self.queue(session, |mut entry| {
             entry.queued.packet_id = sent.remove(&entry.number).or(entry.queued.packet_id);
             Some(ImportRecord::Entry(client.clone(), entry))
+        })?;
+        supplement.map_or(Ok(()), |stored| self.supplement(stored, index))
+    }
+
+    /// Adds the subscriptions of an incomplete copy to those of any other, under a producer ID that is derived from them.
+    /// The session is emitted twice, because a leader only joins the subscriptions of a producer's later records.
+    fn supplement(&mut self, mut stored: StoredSession, index: u64) -> io::Result<()> {
+        let mut name = index.to_be_bytes().to_vec();
+        for one in &stored.subscriptions {
+            name.extend_from_slice(one.filter.as_bytes());
+            name.push(0);
+        }
+        stored.will = None;
+        (1..=2).try_for_each(|sequence| {
+            let imported = ImportedSession {
+                session: stored.clone(),
+                released: Vec::new(),
+                received: Vec::new(),
+            };
+            let record = ImportRecord::Session(Box::new(imported));
+            self.emit((stored.number, &name), sequence, record)
         })
     }
 

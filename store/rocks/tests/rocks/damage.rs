@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use store_model::{Answer, EntryPlace, Family, Number, Operation, Read, StoreState};
-use store_rocks::{Port, Settings, Store};
+use store_rocks::{Port, Settings, Store, damage_found_at, damage_reports};
 
 use crate::operations::{enqueue, put_session};
 use crate::rig::{
@@ -176,6 +176,36 @@ fn a_damaged_block_costs_the_records_that_are_damaged_and_not_their_neighbours()
             .eq((1_000..1_400).filter(|number| *number != 1_234))
     );
     until("it is quarantined", || store.stats().damaged == 1);
+}
+
+#[test]
+fn a_standalone_store_without_room_for_a_rebuild_serves_the_rest() {
+    let data_dir = crate::file_locks::tempdir().expect("the disk is writable");
+    let folder = data_dir.path().join("store");
+    let (store, mut ports) = start(&folder, 1, Settings::default());
+    let entries = (1_000..1_400).map(|number| enqueue(number, &[7], 0));
+    write(&mut ports[0], 1, entries.collect());
+    drop((store, ports));
+    drop(open(&folder));
+    change_in_table(&folder, 1_234);
+    fs::write(folder.join("damaged"), "cause").expect("the disk is writable");
+    let requested = damage_found_at(data_dir.path());
+    // A sparse file that is larger than the disk.
+    let large = folder.join("records/large.sst");
+    let created = fs::File::create(&large).and_then(|it| it.set_len(1 << 43));
+    created.expect("the disk is writable");
+    let (store, mut ports) = start(&folder, 1, Settings::default());
+    assert_eq!(ask(&mut ports[0], queue(7)), Answer::Unreadable);
+    write(&mut ports[0], 1, vec![enqueue(2_000, &[8], 0)]);
+    assert_eq!(numbers(ask(&mut ports[0], queue(8))), (vec![2_000], 0));
+    assert_eq!(store.state(), StoreState::Healthy);
+    assert_eq!(damage_found_at(data_dir.path()), requested);
+    assert!(damage_reports(data_dir.path())[0].1.contains("free space"));
+    drop((store, ports));
+    fs::remove_file(large).expect("it exists");
+    drop(open(&folder));
+    let reports = damage_reports(data_dir.path());
+    assert!(reports.len() == 1 && reports[0].1.contains("was rebuilt"));
 }
 
 /// Forces flushes until compaction hits the damaged file and the store fails.

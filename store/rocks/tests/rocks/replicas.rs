@@ -1,11 +1,16 @@
 //! A replica that meets damage fails, and its next start gives up its partitions and keeps what is readable.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 
-use store_model::{Answer, Family, ImportItem, ImportRecord, Read, StoreState};
-use store_rocks::{Database, OpenError, Opened, Settings, check, damage_found_at, damage_reports};
+use store_model::{
+    Answer, Family, ImportItem, ImportRecord, LogKey, Number, Operation, PutSubscription, Read,
+    StoreState, Subscription,
+};
+use store_rocks::{
+    Database, ImportSource, OpenError, Opened, Settings, check, damage_found_at, damage_reports,
+};
 use tempfile::TempDir;
 use wire_message::Seed;
 
@@ -13,7 +18,7 @@ use crate::damage::damage;
 use crate::operations::{enqueue, put_session};
 use crate::partitions::sources;
 use crate::repairs::tables;
-use crate::replication::{replicate, session};
+use crate::replication::{entry, replicate, session, write_log};
 use crate::rig::{OPTIONS, ask, open, queue, start, start_shared, until, write};
 
 const ENTRIES: usize = 400;
@@ -170,4 +175,98 @@ fn a_replica_that_keeps_getting_damaged_stays_out() {
     assert_eq!(damage_found_at(folder.path()), requested);
     fs::remove_dir_all(reports).expect("it exists");
     assert_eq!(restart(folder.path()).len(), ENTRIES);
+}
+
+#[test]
+fn failed_rebuilds_count_too() {
+    let folder = data_dir();
+    request_rebuild(folder.path());
+    fs::write(folder.path().join("store/records.mended"), "").expect("the disk is writable");
+    // Attempts within one millisecond count once.
+    let mut errors =
+        (0..100).map(|_| open_replica(folder.path()).expect_err("a file is in the way"));
+    assert!(errors.any(|it| it.to_string().contains(store_rocks::REPEATED_DAMAGE)));
+}
+
+#[test]
+fn a_replica_without_a_manifest_keeps_all_its_files() {
+    let folder = data_dir();
+    let records = folder.path().join("store/records");
+    let names = |folder: &Path| {
+        let entries = fs::read_dir(folder).expect("it is a folder").flatten();
+        entries.map(|it| it.file_name()).collect::<BTreeSet<_>>()
+    };
+    let current = fs::read_to_string(records.join("CURRENT")).expect("it exists");
+    fs::remove_file(records.join(current.trim_end())).expect("it exists");
+    let before = names(&records);
+    assert_eq!(restart(folder.path()).len(), ENTRIES);
+    let (kept, _) = damage_reports(folder.path()).remove(0);
+    let mut incidents = names(&kept).into_iter().map(|it| kept.join(it));
+    let originals = incidents.find(|it| it.is_dir()).expect("it exists");
+    assert_eq!(names(&originals), before);
+}
+
+#[test]
+fn unapplied_entries_around_a_damaged_one_are_kept() {
+    let folder = data_dir();
+    let path = folder.path().join("store");
+    let (store, mut ports) = start(&path, 1, Settings::default());
+    let entries = [600, 601, 602].map(|it| entry(2, vec![enqueue(it, &[session(3, 1)], 0)]));
+    write(&mut ports[0], 1, vec![write_log(3, 1, 1, &entries)]);
+    drop((store, ports));
+    let key = LogKey {
+        partition: 3,
+        index: 3,
+    };
+    damage(&path, Family::Log, &key.to_bytes());
+    request_rebuild(folder.path());
+    assert_eq!(restart(folder.path()).len(), ENTRIES + 2);
+    let found = ImportSource::list(folder.path()).expect("it is a folder");
+    let source = ImportSource::open(&found[0]).expect("it is intact");
+    assert_eq!(source.last_entry(3), (2, 4));
+}
+
+#[test]
+fn a_copy_without_a_subscription_hides_no_other() {
+    let subscription = Subscription {
+        qos: wire_message::Qos::AtLeastOnce,
+        no_local: false,
+        retain_as_published: false,
+        retain_handling: 0,
+        exclusive: false,
+        identifier: None,
+        owes_retained: false,
+        position: None,
+    };
+    // As a leader does: a producer's later records add subscriptions.
+    let (mut highest, mut joined) = (BTreeMap::new(), Vec::new());
+    for filter in ["a", "b", "b"] {
+        let folder = data_dir();
+        let (store, mut ports) = start(&folder.path().join("store"), 1, Settings::default());
+        let subscribe = Operation::PutSubscription(Box::new(PutSubscription {
+            session: Number(session(3, 1)),
+            filter: filter.into(),
+            subscription,
+        }));
+        write(&mut ports[0], 1, replicate(2, vec![subscribe]));
+        drop((store, ports));
+        request_rebuild(folder.path());
+        restart(folder.path());
+        for item in sources(folder.path()).concat() {
+            let last = highest.entry(item.producer).or_insert(0);
+            if let ImportRecord::Session(imported) = item.record
+                && (1..item.sequence).contains(last)
+            {
+                joined.extend(
+                    imported
+                        .session
+                        .subscriptions
+                        .into_iter()
+                        .map(|it| it.filter.to_string()),
+                );
+            }
+            *last = item.sequence.max(*last);
+        }
+    }
+    assert_eq!(joined, ["a", "b"]);
 }
