@@ -109,7 +109,7 @@ def test_a_damaged_position_does_not_hide_later_entries(broker, target):
     await_quarantine(broker, 1)
 
 
-def test_a_leader_quarantines_its_copies_and_deletes_no_other(start, tmp_path, idle, target):
+def test_a_leader_quarantines_an_imported_entry_that_it_cannot_decode(start, tmp_path, idle, target):
     nodes = form(start, tmp_path, idle)
 
     def crash():
