@@ -69,5 +69,5 @@ pub use shards::{
     LoopMetrics, Mailboxes, MemoryBudget, Node, NotReady, ShardMetrics, Snapshot, TraceEvents,
     TraceSender,
 };
-pub use store_rocks::{CLUSTER_STATE, damage_found_at, prepare_to_join};
+pub use store_rocks::{CLUSTER_STATE, REPEATED_DAMAGE, damage_found_at, prepare_to_join};
 pub use sync::{locked, read_locked, write_locked};

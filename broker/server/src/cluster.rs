@@ -128,7 +128,14 @@ pub(crate) async fn until_joined(config: &Config, control: &Control) {
 /// See [`broker_control::set_aside_damaged_tables`].
 pub(crate) fn set_aside_damaged_database(config: &Config) -> std::io::Result<bool> {
     let data_dir = Path::new(&config.node.data_dir);
-    broker_control::set_aside_damaged_tables(data_dir, &data_dir.join(COPYING))
+    // Version 0.5.0 only knows the second.
+    let markers: [&Path; 2] = [&data_dir.join(COPYING), &data_dir.join(JOINING)];
+    broker_control::set_aside_damaged_tables(data_dir, &markers)
+}
+
+/// Whether this node has yet to replace a damaged table of users, bans or ACL rules.
+pub(crate) fn is_copying(config: &Config) -> bool {
+    Path::new(&config.node.data_dir).join(COPYING).exists()
 }
 
 /// Deletes a file of the data directory that has served its purpose. If it stays, the next start tries again.
@@ -179,7 +186,7 @@ impl Membership {
 
     /// Closed if this node must wait for the cluster's settings.
     pub(crate) fn gate(&self, config: &Config) -> JoinGate {
-        if Path::new(&config.node.data_dir).join(COPYING).exists() {
+        if is_copying(config) {
             JoinGate::closed_until_copied()
         } else if self.is_joining {
             JoinGate::closed()

@@ -1,7 +1,8 @@
 //! The `skein` binary: parses the command line, then runs the broker or a management command.
 //!
 //! `run.rs` covers the broker's lifecycle, and the other modules are its steps. All other commands
-//! are in `broker/cli`. A startup error prints one message to standard error and exits with code 1.
+//! are in `broker/cli`. A startup error prints one message to standard error and exits with code 1,
+//! or 2 if a restart is futile.
 #![allow(
     clippy::disallowed_methods,
     reason = "the one place that reads the process's environment, clock and folders"
@@ -65,7 +66,7 @@ fn main() {
             let stderr = Console::detect().writer(Level::ERROR);
             // There is nowhere to report a failure of stderr.
             let _ = writeln!(Escaped::new(stderr), "skein: {error}");
-            1
+            run::failure(&error).exit_code()
         }
     };
     _ = io::stdout().flush();

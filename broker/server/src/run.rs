@@ -63,6 +63,15 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     outcome
 }
 
+/// The outcome for an error message. The systemd unit does not restart the broker after [`Outcome::Failed`].
+pub(crate) fn failure(message: &str) -> Outcome {
+    if message.contains(broker_control::REPEATED_DAMAGE) {
+        Outcome::Failed
+    } else {
+        Outcome::Refused
+    }
+}
+
 fn run_loaded(
     loaded: &Loaded,
     file: Option<&Path>,
@@ -108,7 +117,7 @@ fn run_loaded(
                 error!(code = "broker_failed", reason, "Skein failed");
             }
             if is_json && log.console.enable {
-                return Ok(Outcome::Refused);
+                return Ok(failure(&format!("{error:#}")));
             }
             Err(error)
         }

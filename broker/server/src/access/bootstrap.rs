@@ -55,7 +55,11 @@ pub(super) fn hash_settings(config: &Config) -> HashSettings {
 ///
 /// The key, file and line that are invalid. No user is added then.
 pub(crate) fn bootstrap_users(config: &Config, dynamic: &UserStore) -> anyhow::Result<()> {
-    if files(config).next().is_none() || !dynamic.is_uninitialized()? {
+    // A table that is being copied is empty but not new: the file would bring back deleted users and old passwords.
+    if files(config).next().is_none()
+        || crate::cluster::is_copying(config)
+        || !dynamic.is_uninitialized()?
+    {
         return Ok(());
     }
     let (settings, mut warnings, mut assumed) =

@@ -124,12 +124,16 @@ async fn log_progress(shared: &Shared, cluster: &Cluster) -> ! {
         {
             let [users, bans, rule_lists] = dynamic.record_counts();
             let idle_s = copied_at.unwrap_or(started).elapsed().as_secs();
+            let remedy = dynamic.gate.awaits_copy().then_some(
+                "if all nodes wait like this, delete `.copying` in the data directory of one and restart it",
+            );
             info!(
                 code = "cluster_copying",
                 users,
                 rule_lists,
                 bans,
                 idle_s,
+                remedy,
                 "This node is copying the cluster's users, ACL rules and bans"
             );
         }
