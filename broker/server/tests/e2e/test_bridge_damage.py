@@ -143,6 +143,4 @@ def test_a_leader_quarantines_an_imported_entry_that_it_cannot_decode(start, tmp
     (quarantined,) = data(leader, 1, "check", "--data-dir", "data")["quarantined"]
     assert quarantined["wrong"] == "the rule output in it can't be decoded"
     nodes.remove(leader)
-    until(
-        lambda: any(it.metrics()["skein_store_quarantined"] == 1 for it in nodes), "its successor reads it", 60, 0.2
-    )
+    until(lambda: any(it.metrics()["skein_store_quarantined"] == 1 for it in nodes), "its successor reads it", 60, 0.2)
