@@ -42,13 +42,15 @@ impl RetainedReplays {
     }
 
     /// Drops the replays' messages on `topic`, because a newer one is being delivered.
-    pub(crate) fn supersede(&mut self, topic: TopicRef<'_>) {
+    pub(crate) fn supersede(&mut self, topic: TopicRef<'_>, is_connected: bool) {
         for replay in &mut self.queue {
             if !replay.filter.as_ref().matches(topic) {
                 continue;
             }
             replay.chunk.retain(|message| message.topic() != topic);
-            if replay.is_fetching || replay.superseded.len() < SUPERSEDED_MAX {
+            // An offline queue may drop the message, so a later chunk must still bring it.
+            let is_remembered = is_connected || replay.is_ahead;
+            if replay.is_fetching || is_remembered && replay.superseded.len() < SUPERSEDED_MAX {
                 replay.superseded.insert(topic.to_owned());
             }
         }
@@ -97,6 +99,8 @@ pub(crate) struct RetainedReplay {
     pub(crate) backoff: Option<(Instant, Duration)>,
     /// The topics that have been delivered live since the replay began.
     pub(crate) superseded: BTreeSet<TopicName>,
+    /// Whether live delivery can precede the owner's update, as for messages from other nodes.
+    pub(crate) is_ahead: bool,
     pub(crate) started_at: Instant,
     /// Whether the stored subscription marks the replay as unfinished.
     pub(crate) is_marked_pending: bool,

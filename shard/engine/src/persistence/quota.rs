@@ -172,7 +172,9 @@ impl Quota {
             // No queue can repay it, so the other half stays for those that refuse publishers.
             self.above() < OVERSHOOT_BYTES_MAX / 2
         } else {
-            self.borrowed < OVERSHOOT_BYTES_MAX.max(self.max / BORROWED_FRACTION_MAX)
+            // A message that its own queue has dropped after all has borrowed nothing.
+            self.borrowed.min(self.above())
+                < OVERSHOOT_BYTES_MAX.max(self.max / BORROWED_FRACTION_MAX)
         };
         has_credit && !self.is_longest(queue, more)
     }

@@ -156,7 +156,15 @@ impl StoredState {
     /// Records a new disk-only entry.
     pub(crate) fn added(&mut self, entry: EntryKey, delivery: Delivery) {
         self.add_entries(1);
-        self.bytes += delivery.message().cost_bytes() as u64;
+        let cost = delivery.message().cost_bytes() as u64;
+        self.bytes += cost;
+        // Smaller messages lower the average, or many of them would inflate the estimate.
+        if self.recovered_average > 0
+            && self.entries.is_power_of_two()
+            && cost < 1 << self.recovered_average
+        {
+            self.recovered_average -= 1;
+        }
         self.more = true;
         if let Some(reading) = self.reading.as_mut() {
             reading.trimming.added(entry, delivery.qos());

@@ -351,3 +351,32 @@ fn a_lower_limit_evicts_only_what_shorter_queues_need() {
     assert_eq!(received(&mut broker, "short"), 2);
     assert!((56..=58).contains(&received(&mut broker, "long")));
 }
+
+#[test]
+fn a_large_recovered_message_does_not_make_small_ones_count_as_large() {
+    let settings = bounded(200_000);
+    let mut broker = Broker::stored(settings.clone(), 1, Disk::new());
+    for (name, filter) in [
+        ("valve", "fleet/#"),
+        ("peer", "fleet/all"),
+        ("long", "long"),
+    ] {
+        broker.offline_subscriber(name, filter, Qos::AtLeastOnce);
+    }
+    let publisher = broker.client(Version::V5, "p");
+    broker.publish(
+        publisher,
+        "fleet/all",
+        &"x".repeat(10_000),
+        Qos::AtLeastOnce,
+    );
+    let mut broker = Broker::stored(settings, 1, broker.crash());
+    let publisher = broker.client(Version::V5, "p");
+    broker.advance(Duration::from_secs(1));
+    for _ in 0..60 {
+        broker.publish(publisher, "fleet/valve", "open", Qos::AtLeastOnce);
+        send_large(&mut broker, publisher, "long", 4);
+    }
+    assert!(broker.quota_drops() > 0, "the quota is full");
+    assert_eq!(received(&mut broker, "valve"), 61);
+}

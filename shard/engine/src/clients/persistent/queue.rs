@@ -188,7 +188,9 @@ impl Clients {
         disk.set_inflight(inflight);
         disk.more |= all_bytes > 0;
         disk.bytes = disk.bytes.max(bytes);
-        disk.set_recovered_average(whole_bytes / entries.max(1));
+        if whole_bytes > bytes {
+            disk.set_recovered_average(whole_bytes / entries.max(1));
+        }
         disk.set_waiting(
             all_bytes.max(disk.waiting_bytes()),
             self.store.account(tenant),

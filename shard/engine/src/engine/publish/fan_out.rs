@@ -363,10 +363,11 @@ impl Clients {
         if !self.cluster.filter_mut().admits(session.number) {
             return None;
         }
-        if message.retain
-            && let Some(replays) = session.replays_mut()
-        {
-            replays.supersede(message.topic);
+        if message.retain {
+            let is_connected = session.connection.is_some();
+            if let Some(replays) = session.replays_mut() {
+                replays.supersede(message.topic, is_connected);
+            }
         }
         let own = session.publisher == message.publisher;
         if !self.writing.earlier_records.is_empty() && self.is_already_stored(key) {

@@ -69,6 +69,7 @@ impl ReplayHandler<'_> {
             is_fetching: false,
             backoff: None,
             superseded: BTreeSet::new(),
+            is_ahead: self.info.versions.is_in_cluster(),
             started_at: self.clients.now,
             is_marked_pending: is_stored && is_session_state(&subscription),
         });

@@ -17,6 +17,7 @@ fn replicas(shard: usize, shards: usize) -> Replicas {
         tombstones: BTreeSet::new(),
         digests: Vec::new(),
         latest: 0,
+        clock_error_ms: 0,
         restored_until: Instant::ZERO,
         unpushed: BTreeSet::new(),
         anti_entropy: AntiEntropy::default(),
