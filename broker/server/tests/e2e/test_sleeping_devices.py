@@ -9,9 +9,10 @@ import pytest
 import old_cluster
 import wire
 from bridges import ok
-from broker import until
+from broker import HOST, free_port, until
 from datagrams import gateway
-from replicated import PEER_WARNINGS, join, wait_until_replicated
+from replicated import join, wait_until_replicated
+from test_replication_import import SMALL, start_old
 
 pytestmark = pytest.mark.skein
 EXPIRY, GATEWAY_EXPIRY = "mqtt.session_expiry_interval", "gateway.mqttsn.session_expiry_interval"
@@ -97,11 +98,15 @@ def test_an_upgraded_broker_keeps_two_hours_until_its_operator_decides(start, tm
 
 
 def test_an_upgraded_cluster_shares_two_hours_with_new_nodes_and_resets_it_everywhere(start, tmp_path):
-    nodes = [start(it, ready=False) for it in old_cluster.unpack("0.4.0", tmp_path, None)]
-    for node in nodes:
-        node.expect_log(f"{PEER_WARNINGS}|undeclared")
+    absent_target = f"http://{HOST}:{free_port()}"
+    settings = old_cluster.unpack("0.4.0", tmp_path, absent_target)
+    nodes = [start_old(start, it | SMALL) for it in settings]
     wait_until_replicated(nodes)
-    nodes.append(join(start, nodes[0], "n3"))
+    # The cluster's rule needs the action of the configuration file.
+    bridge = {key: value for key, value in settings[0].items() if key.startswith(("actions", "connectors"))}
+    nodes.append(join(start, nodes[0], "n3", bridge | SMALL))
+    for node in nodes:
+        node.expect_log("bridge_down|partitions_too_few")
 
     def all_have(pattern):
         return all(re.search(pattern, shown(it, EXPIRY)) for it in nodes)
