@@ -1,21 +1,27 @@
-"""What keeps and what removes the messages of a device that is offline for long."""
+"""What keeps and what removes the messages of a device that is offline for long.
+
+`SKEIN_BIN=PROGRAM python test_sleeping_devices.py` writes the sample. Keep it unchanged once 0.6.0 is released.
+"""
 
 import json
 import re
 import tarfile
+import tempfile
+from pathlib import Path
 
 import pytest
 
 import old_cluster
 import wire
 from bridges import ok
-from broker import HOST, free_port, until
+from broker import HOST, Broker, free_port, until
 from datagrams import gateway
 from replicated import join, wait_until_replicated
 from test_replication_import import SMALL, start_old
 
 pytestmark = pytest.mark.skein
 EXPIRY, GATEWAY_EXPIRY = "mqtt.session_expiry_interval", "gateway.mqttsn.session_expiry_interval"
+SAMPLE = old_cluster.SAMPLES / "0.6.0-upgraded.tar.xz"
 
 
 def skein(broker, *arguments):
@@ -118,3 +124,32 @@ def test_an_upgraded_cluster_shares_two_hours_with_new_nodes_and_resets_it_every
     until(lambda: all_have("2h.*upgrade") and all(map(is_shared, nodes[:3])), "all share it", 30, 0.3)
     skein(nodes[3], "config", "reset", EXPIRY)
     until(lambda: all_have("14d"), "all have the default", 30, 0.3)
+
+
+def test_a_stored_session_and_kept_default_of_0_6_0_open(start, tmp_path):
+    with tarfile.open(SAMPLE) as archive:
+        archive.extractall(tmp_path)
+    own = {"node.data_dir": str(tmp_path / "upgraded")}
+    # The session's two hours are long over, so it lasts only if its record lets the setting extend it.
+    broker = start(own | {EXPIRY: "infinity"})
+    assert broker.client("valve", wire.V311, clean=False).message().payload == b"open"
+    assert broker.terminate() == 0
+    assert re.search("2h.*upgrade", shown(start(own), EXPIRY))
+
+
+def write_sample(folder):
+    data_dir = folder / "upgraded"
+    broker = Broker(folder, {"node.data_dir": str(data_dir)})
+    assert broker.start().terminate() == 0
+    # Without the marker, the directory counts as that of an earlier release.
+    (data_dir / "defaults").unlink()
+    sleeping(broker.start(), "valve", "valve")
+    assert broker.client("p").publish("valve", "open", 1).code == 0
+    assert broker.terminate() == 0
+    with tarfile.open(SAMPLE, "w:xz") as archive:
+        archive.add(data_dir, data_dir.name, filter=old_cluster.anonymous)
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as work:
+        write_sample(Path(work))
