@@ -94,7 +94,7 @@ fn run(
             "  all nodes change the configuration, while its leader is killed and then cut off",
         );
         report_progress(&format!("    {}", configuration::run(&mut cluster)?));
-        Ok(())
+        cluster.await_recovery()
     });
     if let Err(error) = prelude {
         let nodes = cluster.nodes.iter().map(Node::diagnostics);
@@ -190,6 +190,22 @@ impl Cluster {
                 return Err("the partitions stay unbalanced".to_owned());
             }
             thread::sleep(Duration::from_millis(500));
+        }
+        Ok(())
+    }
+
+    /// Waits until the cluster has been replicated for longer than a failover takes. A node that was cut off can still be
+    /// marked as failed until then, and so closes the connections of a phase that counts it as unaffected.
+    fn await_recovery(&self) -> Result<(), String> {
+        let (mut since, end) = (Instant::now(), Instant::now() + BALANCE_TIMEOUT);
+        while since.elapsed() < Duration::from_secs(5) {
+            if !self.is_replicated() {
+                since = Instant::now();
+            }
+            if Instant::now() > end {
+                return Err("the cluster does not recover".to_owned());
+            }
+            thread::sleep(Duration::from_millis(200));
         }
         Ok(())
     }
