@@ -72,7 +72,16 @@ impl ClientVerifier {
         now: UnixTime,
     ) -> Result<(), Error> {
         let verified = self.verify_chain(certificate, intermediates, now);
+        let mut chain = intermediates.iter().chain([certificate]);
         verified
+            .map_err(|error| {
+                let is_unknown = error == CertificateError::UnknownIssuer;
+                if is_unknown && chain.any(|it| self.trusted.has_non_issuer_of(it)) {
+                    refused("its issuer is listed in `cacertfile`, but has CA:FALSE: reissue the CA's certificate with CA:TRUE")
+                } else {
+                    error
+                }
+            })
             .inspect_err(|error| self.log_refusal(certificate, &describe(error)))
             .map_err(Error::InvalidCertificate)
     }
@@ -231,7 +240,9 @@ fn certificate_error(error: webpki::Error) -> CertificateError {
         webpki::Error::CaUsedAsEndEntity => {
             refused("it is a CA certificate, and not a listed self-signed one")
         }
-        webpki::Error::EndEntityUsedAsCa => refused("its issuer is not a CA"),
+        webpki::Error::EndEntityUsedAsCa => {
+            refused("its issuer is not a CA: it has CA:FALSE, or no basic constraints")
+        }
         webpki::Error::InvalidCrlSignatureForPublicKey => {
             refused("the signature of its CRL is invalid or uses an unsupported algorithm")
         }

@@ -18,6 +18,8 @@ pub(crate) struct TrustStore {
     anchors: Vec<TrustAnchor<'static>>,
     /// Includes root CAs, because `openssl req -x509` marks a device's certificate as one.
     self_signed: BTreeSet<Vec<u8>>,
+    /// The subjects of the certificates with `CA:FALSE`.
+    non_issuers: BTreeSet<Vec<u8>>,
     names: Vec<DistinguishedName>,
     names_bytes: usize,
     /// Whether an accepted issuer is left out of `names`, because it may be a device.
@@ -45,6 +47,8 @@ impl TrustStore {
         }
         if may_issue {
             self.anchors.push(anchor.to_owned());
+        } else {
+            self.non_issuers.insert(anchor.subject.to_vec());
         }
         self.has_unnamed |= !is_ca && (is_self_signed || may_issue);
         Ok(may_issue)
@@ -57,6 +61,12 @@ impl TrustStore {
     /// Whether exactly this certificate is listed, and self-signed.
     pub(crate) fn has_self_signed(&self, certificate: &[u8]) -> bool {
         self.self_signed.contains(certificate)
+    }
+
+    /// Whether the certificate names a listed one with `CA:FALSE` as its issuer. Its signature is not checked.
+    pub(crate) fn has_non_issuer_of(&self, certificate: &[u8]) -> bool {
+        Fields::of(certificate)
+            .is_ok_and(|it| !it.is_self_issued() && self.non_issuers.contains(it.issuer.value()))
     }
 
     /// The names of all marked CAs, or of none if they exceed [`CA_NAMES_BYTES_MAX`].
