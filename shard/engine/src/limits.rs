@@ -169,7 +169,7 @@ pub const REFUSALS_PER_CAUSE_MAX: usize = 256;
 /// Refusals per cause in a shard's answer to one query. Older ones are left out.
 pub const REFUSALS_LISTED_MAX: usize = 20;
 
-/// Length of the client ID and of the detail of a refusal. The rest is cut.
+/// Length of the client ID, the user name and the detail of a refusal. The rest is cut.
 pub const REFUSAL_TEXT_BYTES_MAX: usize = 256;
 
 /// Denials that a shard reports per second. Full: the rest is only counted.

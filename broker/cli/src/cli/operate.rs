@@ -92,9 +92,9 @@ pub enum OperateCommand {
     /// Record packet traces on a running broker
     #[command(subcommand)]
     Trace(TraceCommand),
-    /// Diagnose a client: show its state and its recent drops, denials and disconnects
+    /// Diagnose a client: show its state and its recent drops, denials, disconnects and rule errors
     Why {
-        /// Client ID, or an IP address to find failed handshakes too
+        /// Client ID; a user name or an IP address finds refused connections too
         client: String,
         /// Only what concerns this topic, without the listener's mount point
         topic: Option<String>,

@@ -340,6 +340,7 @@ impl Engine {
             .refusal_of(key, RefusalCause::of(reason), detail)
         {
             refusal.reason = Some(reason);
+            refusal.username = connect.username.unwrap_or_default();
             // An assigned ID differs with each attempt.
             if self.clients.pending(key).and_then(|it| it.client.as_ref()) != Some(client) {
                 refusal.client = client.as_str();

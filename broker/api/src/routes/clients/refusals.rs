@@ -18,7 +18,7 @@ use crate::request::{Parameters, Problem, time};
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct RefusalsQuery {
-    /// Only the entries with this client ID or IP address
+    /// Only the entries with this client ID, user name or IP address
     client: Option<String>,
 }
 
@@ -82,7 +82,7 @@ pub(crate) async fn list_refusals(
     Ok(Json(Refusals { data }))
 }
 
-/// This node's refusals, the newest first: all, or those of a client ID or IP address.
+/// This node's refusals, the newest first: all, or those of a client ID, user name or IP address.
 pub(super) async fn recent(
     broker: &BrokerHandle,
     client: Option<&str>,

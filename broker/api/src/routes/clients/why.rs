@@ -44,7 +44,7 @@ pub(crate) struct Why {
     presence: Option<PresenceView>,
     /// Recent problems, the newest first
     troubles: Vec<DiagnosticView>,
-    /// Recent failed connection attempts with this client ID or from this IP address, the newest first
+    /// Recent failed connection attempts with this client ID or user name, or from this IP address, the newest first
     refusals: Vec<Refusal>,
 }
 

@@ -21,6 +21,8 @@ pub(crate) struct Refusal<'a> {
     pub(crate) peer: SocketAddr,
     /// Empty if it is unknown.
     pub(crate) client: &'a str,
+    /// The claimed user name; empty if it is unknown.
+    pub(crate) username: &'a str,
     pub(crate) cause: RefusalCause,
     /// The reason code of a refused CONNECT.
     pub(crate) reason: Option<ReasonCode>,
@@ -40,6 +42,7 @@ impl<'a> Refusal<'a> {
             listener,
             peer,
             client: "",
+            username: "",
             cause,
             reason: None,
             detail,
@@ -51,12 +54,14 @@ impl<'a> Refusal<'a> {
 #[derive(Debug, Default)]
 pub(super) struct RecentRefusals(BTreeMap<RefusalCause, VecDeque<Entry>>);
 
-/// The refusals with the same cause, listener, IP address and client ID.
+/// The refusals with the same cause, listener, IP address, client ID and user name.
 #[derive(Debug)]
 struct Entry {
     listener: ListenerId,
     address: IpAddr,
     client: Box<str>,
+    /// Only for searches. It is never shown, because it may be a token.
+    username: Box<str>,
     reason: Option<ReasonCode>,
     detail: Box<str>,
     times: u64,
@@ -68,10 +73,11 @@ impl RecentRefusals {
     fn add(&mut self, refusal: &Refusal<'_>, now: Instant) {
         let entries = self.0.entry(refusal.cause).or_default();
         let (address, client) = (refusal.peer.ip().to_canonical(), truncated(refusal.client));
-        let key = (address, refusal.listener, client);
+        let username = truncated(refusal.username);
+        let key = (address, refusal.listener, client, username);
         let known = entries
             .iter()
-            .rposition(|it| (it.address, it.listener, &*it.client) == key);
+            .rposition(|it| (it.address, it.listener, &*it.client, &*it.username) == key);
         let earlier = known.and_then(|index| entries.remove(index));
         if entries.len() >= REFUSALS_PER_CAUSE_MAX {
             // An address with ever new client IDs displaces its own entries.
@@ -85,6 +91,7 @@ impl RecentRefusals {
             listener: refusal.listener,
             address,
             client: client.into(),
+            username: username.into(),
             reason: refusal.reason,
             detail: truncated(refusal.detail).into(),
             times,
@@ -136,7 +143,7 @@ impl Clients {
         self.diagnostics.refusals.add(refusal, self.now);
     }
 
-    /// The newest refusals: of all clients, or of the one with this ID or IP address.
+    /// The newest refusals: of all clients, or of the one with this ID, user name or IP address.
     pub(crate) fn recent_refusals(
         &self,
         wanted: Option<&str>,
@@ -144,8 +151,10 @@ impl Clients {
     ) -> Vec<RefusalView> {
         let address = wanted.and_then(|it| it.parse::<IpAddr>().ok());
         let address = address.map(|it| it.to_canonical());
+        let username = wanted.map(truncated).filter(|it| !it.is_empty());
         let is_wanted = |entry: &&Entry| {
             wanted.is_none_or(|it| truncated(it) == &*entry.client)
+                || username == Some(&*entry.username)
                 || address == Some(entry.address)
         };
         let mut views = Vec::new();
