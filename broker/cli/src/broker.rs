@@ -1,17 +1,19 @@
 //! HTTP client for the management API of a running broker.
 
 mod failed_nodes;
+mod remote;
 mod tls;
 
 use core::fmt::Display;
 use core::net::SocketAddr;
+use core::time::Duration;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_config::{API_ADDRESS_FILE, API_KEY_FILE};
+use broker_config::{API_ADDRESS_FILE, API_KEY_FILE, Config};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use ureq::http::{Request, Response, header};
@@ -20,20 +22,23 @@ use ureq::unversioned::transport::{Connector as _, TcpConnector};
 use ureq::{Agent, Body};
 
 use self::tls::{BrokerTls, CertificatePin};
-use crate::{BrokerArguments, Outcome};
+use crate::{ApiArguments, BrokerArguments, Outcome};
 
 /// The configuration of a broker that was installed from a package.
 pub(crate) const INSTALLED: &str = "/etc/skein/skein.conf";
 
 /// What to do if the data directory has no API key.
 const NOT_FOUND_REMEDY: &str = "\nStart a broker with `skein run`. If one runs already, use this command in its directory, \
-    pass its --config FILE, or set SKEIN__NODE__DATA_DIR to its data directory.";
+    pass its --config FILE, or set SKEIN__NODE__DATA_DIR to its data directory. For a broker on another machine, pass --url and --key.";
 
 /// The default content type of requests.
 pub(crate) const JSON: &str = "application/json";
 
 /// Maximum size of a response body. Larger: the request fails.
 const RESPONSE_BYTES_MAX: u64 = 256 << 20;
+
+/// Time limit for connecting, with the TLS handshake. A response has none, because a backup can take long.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The address of a broker's API, and the key to authenticate with.
 #[derive(Clone)]
@@ -90,42 +95,35 @@ impl Broker {
         arguments: &BrokerArguments,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, CliError> {
-        let found = Self::find(
-            arguments.config.as_deref(),
-            arguments.key.as_deref(),
-            environment,
-        );
         let node = arguments.only_node.clone();
-        found
+        Self::find(&arguments.api, environment)
             .map(|broker| Self { node, ..broker })
             .map_err(CliError::Failed)
     }
 
-    /// Locates a broker by its configuration. `key` overrides the key file in its data directory.
+    /// Locates a broker by its URL, or else by its configuration.
     ///
     /// # Errors
     ///
-    /// If the configuration is invalid, the API is disabled, or the key is unreadable.
+    /// If the URL or the configuration is invalid, the API is disabled, or the key is unreadable.
     pub(crate) fn find(
+        api: &ApiArguments,
+        environment: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, String> {
+        match &api.url {
+            Some(url) => remote::broker(url, api.key.as_deref(), api.cacert.as_deref()),
+            None => Self::local(api.config.as_deref(), api.key.as_deref(), environment),
+        }
+    }
+
+    /// Locates a broker on this machine. `key` overrides the key file in its data directory.
+    fn local(
         config: Option<&Path>,
         key: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, String> {
         let config_file = config.or_else(default_config);
-        let environment: Vec<_> = environment.into_iter().collect();
-        let loaded = broker_config::load_effective(config_file, environment.iter().cloned());
-        // A user with an API key may lack permission to read `changes.json`.
-        let loaded =
-            loaded.or_else(|_| broker_config::load(config_file, environment.iter().cloned()));
-        let config = match loaded {
-            Ok(loaded) => loaded.config,
-            // The file may have been broken by an edit since the broker started.
-            Err(error) => broker_config::load_lenient(config_file, environment)
-                .filter(|config| {
-                    recorded_address(&data_dir(&config.node.data_dir, config_file)).is_some()
-                })
-                .ok_or_else(|| format!("the configuration is invalid\n{error}"))?,
-        };
+        let config = local_config(config_file, environment)?;
         let data_dir = &data_dir(&config.node.data_dir, config_file);
         let default_key = data_dir.join(API_KEY_FILE);
         let file = key.unwrap_or(&default_key);
@@ -219,18 +217,30 @@ impl Broker {
             .header(header::CONTENT_TYPE, kind)
             .body(body.to_owned())
             .map_err(|error| self.failed(&error))?;
+        let request = self.agent.configure_request(request);
+        let request = request.timeout_connect(Some(CONNECT_TIMEOUT)).build();
         let reply = if body.is_empty() {
             self.agent.run(request.map(|_| ()))
         } else {
             self.agent.run(request)
         };
-        let mut reply = reply.map_err(|error| self.failed(&error))?;
+        let mut reply = reply.map_err(|error| self.failed(&remote::describe(&error)))?;
         if reply.status().is_success() {
             failed_nodes::note(reply.headers());
             return Ok(reply);
         }
+        let status = reply.status();
+        if status.is_redirection() {
+            let why =
+                format!("status {status}: redirects are not followed, so use the API's own URL");
+            return Err(self.failed(&why));
+        }
         let text = reply.body_mut().read_to_string();
         let text = text.map_err(|error| self.failed(&error))?;
+        // The broker's errors have a body, and are not HTML.
+        if text.trim().is_empty() || reply.body().mime_type() == Some("text/html") {
+            return Err(self.failed(&format!("status {status}; is this the address of its API?")));
+        }
         let problem = serde_json::from_str::<Value>(&text).ok();
         let message = problem
             .as_ref()
@@ -275,6 +285,33 @@ impl Broker {
     }
 }
 
+/// Refuses `--url` for a command that works on local files. `reason` says which.
+pub(crate) fn require_local(api: &ApiArguments, reason: &str) -> Result<(), CliError> {
+    let refusal = || {
+        CliError::Failed(format!(
+            "--url is not for commands that work on local files: {reason}"
+        ))
+    };
+    api.url.is_none().then_some(()).ok_or_else(refusal)
+}
+
+/// As much of a local broker's configuration as is needed to find its data directory and its API.
+pub(crate) fn local_config(
+    file: Option<&Path>,
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<Config, String> {
+    let environment: Vec<_> = environment.into_iter().collect();
+    let loaded = broker_config::load_effective(file, environment.iter().cloned());
+    // A user with an API key may lack permission to read `changes.json`.
+    let loaded = loaded.or_else(|_| broker_config::load(file, environment.iter().cloned()));
+    // The file may need secrets that only the broker has, or have been broken by an edit since it started.
+    loaded.map(|loaded| loaded.config).or_else(|error| {
+        broker_config::load_lenient(file, environment)
+            .filter(|config| recorded_address(&data_dir(&config.node.data_dir, file)).is_some())
+            .ok_or_else(|| format!("the configuration is invalid\n{error}"))
+    })
+}
+
 /// Parses a response as JSON.
 pub(crate) fn parse_response(response: &str) -> Result<Value, CliError> {
     let value = serde_json::from_str(response);
@@ -312,8 +349,8 @@ fn resolve_path(file: impl AsRef<Path>, config: Option<&Path>) -> PathBuf {
 }
 
 fn agent(tls: BrokerTls) -> Agent {
-    // Never send management requests through an HTTP proxy.
-    let settings = Agent::config_builder().proxy(None);
+    // Neither an HTTP proxy nor a redirect may divert a request.
+    let settings = Agent::config_builder().proxy(None).max_redirects(0);
     let settings = settings.http_status_as_error(false).build();
     let connector = ().chain(TcpConnector::default()).chain(tls);
     Agent::with_parts(settings, connector, DefaultResolver::default())
@@ -369,7 +406,7 @@ mod tests {
         let address = || {
             let data_dir = folder.path().display().to_string();
             let variable = ("SKEIN__NODE__DATA_DIR".to_owned(), data_dir);
-            Broker::find(None, None, [variable]).unwrap().address
+            Broker::local(None, None, [variable]).unwrap().address
         };
         write(API_KEY_FILE, "local:secret\n");
         assert_eq!(address(), "http://127.0.0.1:18083");
@@ -386,7 +423,7 @@ mod tests {
             &format!("{data_dir}\nmqtt.max_paket_size = 1MB\n"),
         );
         let file = folder.path().join("skein.conf");
-        let address = || Broker::find(Some(&file), None, []).map(|broker| broker.address);
+        let address = || Broker::local(Some(&file), None, []).map(|broker| broker.address);
         assert_eq!(address().as_deref(), Ok("https://127.0.0.1:8"));
         fs::remove_file(folder.path().join(API_ADDRESS_FILE)).unwrap();
         assert!(address().is_err_and(|why| why.contains("max_paket_size")));

@@ -45,9 +45,9 @@ pub use plugins::{OnePlugin, PluginsCommand};
 pub use rule_engine::{NewRule, RuleEngineCommand, RuleSample};
 pub use rules::{RulesCommand, RulesOf, RulesOrigin};
 pub use running::{
-    BanKind, BansCommand, BrokerArguments, ClientState, ClientsCommand, EvacuationArguments,
-    ListenerChange, ListenersArguments, PublishArguments, RetainedCommand, SubscriptionsCommand,
-    WatchArguments,
+    ApiArguments, BanKind, BansCommand, BrokerArguments, ClientState, ClientsCommand,
+    EvacuationArguments, ListenerChange, ListenersArguments, PublishArguments, RetainedCommand,
+    SubscriptionsCommand, WatchArguments,
 };
 pub use streams::{
     QueueDeadLettersCommand, QueueSettings, QueuesCommand, StreamCommand, StreamName, StreamRange,
@@ -273,9 +273,9 @@ pub enum ClusterCommand {
     },
     /// Show the nodes and partitions of the cluster; exit code 2 if the query fails
     Status {
-        /// The broker's configuration file, used to find its API; default: /etc/skein/skein.conf if it exists
-        #[arg(long, value_name = "FILE")]
-        config: Option<PathBuf>,
+        /// The target broker.
+        #[command(flatten)]
+        api: ApiArguments,
         /// Print one JSON object
         #[arg(long)]
         json: bool,
@@ -292,9 +292,9 @@ pub enum DataCommand {
     Checkpoint {
         /// Name of the checkpoint, which becomes a directory in `checkpoints` of `node.data_dir`
         name: String,
-        /// The broker's configuration file, used to find its API; default: /etc/skein/skein.conf if it exists
-        #[arg(long, value_name = "FILE")]
-        config: Option<PathBuf>,
+        /// The target broker.
+        #[command(flatten)]
+        api: ApiArguments,
         /// Print one JSON object
         #[arg(long)]
         json: bool,

@@ -31,8 +31,8 @@ pub fn cluster(
         ClusterCommand::Keygen { file } => keygen::keygen(file, &random).map_err(CliError::Failed),
         ClusterCommand::Recover { broker } => depart::recover(broker, environment),
         ClusterCommand::Remove { node, broker } => depart::remove(node, broker, environment),
-        ClusterCommand::Status { config, json } => {
-            let output = status::status(config.as_deref(), environment, *json);
+        ClusterCommand::Status { api, json } => {
+            let output = status::status(api, environment, *json);
             output.map_err(CliError::Failed)
         }
     };

@@ -70,12 +70,7 @@ pub fn config(
             broker,
         } => parse_value(value)
             .and_then(|value| change(broker, (name, &value), *dry_run, environment, out)),
-        ConfigCommand::Show {
-            config, key, json, ..
-        } => {
-            let files = (config.as_deref(), key.as_deref());
-            return show(files, environment, *json, out, errors);
-        }
+        ConfigCommand::Show { api, json, .. } => return show(api, environment, *json, out, errors),
     };
     outcome(done, errors)
 }

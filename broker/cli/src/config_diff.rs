@@ -7,25 +7,43 @@ use broker_api::ConfigValue;
 use serde_json::{Value, json};
 
 use crate::BrokerArguments;
-use crate::broker::{Broker, CliError, default_config};
+use crate::broker::{Broker, CliError, default_config, require_local};
 
-/// Prints the values that differ, and returns their number. Overridden values get a warning.
+/// Prints the values that differ, and a warning for each that is overridden. Returns how many are not in force.
 pub(crate) fn config_diff(
     arguments: &BrokerArguments,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<usize, CliError> {
+    require_local(
+        &arguments.api,
+        "`config diff` reads the broker's configuration file",
+    )?;
     let environment: Vec<_> = environment.into_iter().collect();
     let broker = Broker::of(arguments, environment.iter().cloned())?;
     let running = broker.read("/api/v5/configs")?;
-    let file = arguments.config.as_deref().or_else(default_config);
-    let loaded = broker_config::load_effective(file, environment);
-    let loaded = loaded
+    let file = arguments.api.config.as_deref().or_else(default_config);
+    let loaded = broker_config::load_partial(file, environment);
+    let (mut loaded, unset) = loaded
         .map_err(|error| CliError::Refused(format!("the configuration is invalid\n{error}")))?;
     let on_disk = loaded.values.iter().map(ConfigValue::from);
     let on_disk: Vec<_> = on_disk.map(|value| json!(value)).collect();
-    let differences = differences(running.as_array().map_or(&[], Vec::as_slice), &on_disk);
+    let mut differences = differences(running.as_array().map_or(&[], Vec::as_slice), &on_disk);
+    let is_known = |key: &str| {
+        !unset
+            .iter()
+            .any(|it| contains(key, it) || contains(it, key))
+    };
+    differences.retain(|key, _| is_known(key));
+    loaded.overrides.retain(|it| is_known(&it.key));
+    if !unset.is_empty() {
+        let keys = unset.join(", ");
+        writeln!(
+            errors,
+            "skein: warning: variables are not set in this shell, so the settings with these keys are not compared: {keys}"
+        )?;
+    }
     for (key, (effective, configured)) in &differences {
         if arguments.json {
             let row = json!({"key": key, "holds": effective, "configured": configured});
@@ -50,7 +68,14 @@ pub(crate) fn config_diff(
             writeln!(out, "warning: {overridden}")?;
         }
     }
-    Ok(differences.len())
+    let overridden = loaded.overrides.iter().filter(|it| !it.is_addition);
+    Ok(differences.len() + overridden.count())
+}
+
+/// Whether `key` is `section`, or a part of it.
+fn contains(section: &str, key: &str) -> bool {
+    let rest = key.strip_prefix(section);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
 }
 
 /// The effective and the configured value of a key.

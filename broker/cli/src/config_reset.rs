@@ -10,13 +10,13 @@ use broker_config::{CHANGES_FILE, Changes};
 use serde_json::{Value, json};
 
 use crate::BrokerArguments;
-use crate::broker::{CliError, default_config, recorded_address, report};
+use crate::broker::{CliError, default_config, local_config, recorded_address, report};
 use crate::config::change;
 
 /// Timeout for probing whether the broker is running.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Resets a setting through the API or, if the broker is down, by editing `changes.json`.
+/// Resets a setting through the API or, if a local broker is down, by editing `changes.json`.
 pub(crate) fn config_reset(
     broker: &BrokerArguments,
     key: &str,
@@ -32,10 +32,10 @@ pub(crate) fn config_reset(
         environment.clone(),
         out,
     );
-    if is_dry_run || !matches!(result, Err(CliError::Failed(_))) {
+    if is_dry_run || broker.api.url.is_some() || !matches!(result, Err(CliError::Failed(_))) {
         return result;
     }
-    let config = broker.config.as_deref().or_else(default_config);
+    let config = broker.api.config.as_deref().or_else(default_config);
     let Some(file) = reset_offline(config, key, environment)? else {
         return result;
     };
@@ -56,10 +56,10 @@ fn reset_offline(
     key: &str,
     environment: Vec<(String, String)>,
 ) -> io::Result<Option<PathBuf>> {
-    let Ok(loaded) = broker_config::load(config, environment) else {
+    let Ok(loaded) = local_config(config, environment) else {
         return Ok(None);
     };
-    let data_dir = &crate::broker::data_dir(&loaded.config.node.data_dir, config);
+    let data_dir = &crate::broker::data_dir(&loaded.node.data_dir, config);
     let is_running =
         |(_, address): (_, SocketAddr)| TcpStream::connect_timeout(&address, PROBE_TIMEOUT).is_ok();
     if recorded_address(data_dir).is_some_and(is_running) {

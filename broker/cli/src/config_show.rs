@@ -8,24 +8,24 @@ use broker_config::value::literal;
 use broker_config::{Effective, json_of};
 use serde_json::{Value, json};
 
-use crate::Outcome;
 use crate::broker::{Broker, CliError, default_config, outcome};
 use crate::config_diff::origin;
+use crate::{ApiArguments, Outcome};
 
 /// The widest key and value whose origin is aligned. A wider row, such as a certificate, does not pad the others.
 const ALIGNED_BYTES_MAX: usize = 64;
 
-/// Prints the effective values of a running broker. If none responds, warns and falls back to
+/// Prints the effective values of a running broker. If no local one responds, warns and falls back to
 /// [`config_show`].
 pub(crate) fn show(
-    (config, key): (Option<&Path>, Option<&Path>),
+    api: &ApiArguments,
     environment: impl IntoIterator<Item = (String, String)>,
     json: bool,
     out: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> io::Result<Outcome> {
     let environment: Vec<_> = environment.into_iter().collect();
-    let broker = Broker::find(config, key, environment.iter().cloned());
+    let broker = Broker::find(api, environment.iter().cloned());
     let result = broker.map_err(CliError::Failed).and_then(|broker| {
         let values = broker.read("/api/v5/configs")?;
         Ok((broker, values))
@@ -37,12 +37,17 @@ pub(crate) fn show(
             let rows = values.as_array().into_iter().flatten().map(row);
             write(&rows.collect::<Vec<_>>(), out)
         }
-        Err(CliError::Failed(why)) => {
+        Err(CliError::Failed(why)) if api.url.is_none() => {
             writeln!(
                 errors,
                 "skein: {why}\nskein: no broker responds, so these values come from the files and this command's environment"
             )?;
-            config_show(config.or_else(default_config), environment, json, out)
+            config_show(
+                api.config.as_deref().or_else(default_config),
+                environment,
+                json,
+                out,
+            )
         }
         Err(error) => outcome(Err(error), errors),
     }

@@ -22,7 +22,7 @@ use self::emqx::import_emqx;
 use self::export::data_export;
 use self::import::data_import;
 use self::repair::data_repair;
-use crate::broker::{CliError, outcome};
+use crate::broker::{CliError, outcome, require_local};
 use crate::{DataCommand, DataFolder, Outcome};
 
 /// The advice that follows a report of damage.
@@ -44,14 +44,19 @@ pub fn data(
             let done = backup(command, environment, out);
             return outcome(done, errors);
         }
-        DataCommand::Checkpoint { name, config, json } => {
-            let file = config.as_deref();
-            (*json, data_checkpoint(name, file, environment, *json, out))
+        DataCommand::Checkpoint { name, api, json } => {
+            (*json, data_checkpoint(name, api, environment, *json, out))
         }
         DataCommand::Check { folder } => (folder.json, data_check(folder, out)),
         DataCommand::Export { folder, to } => (folder.json, data_export(folder, to, out)),
         DataCommand::Import(import) => {
             let json = import.broker.json;
+            if import.data_dir.is_some()
+                && let Err(error) =
+                    require_local(&import.broker.api, "--data-dir is on this machine")
+            {
+                return outcome(Err(error), errors);
+            }
             let Some(data_dir) = import.data_dir.clone().filter(|_| import.url.is_none()) else {
                 let done = import_emqx(import, environment, out, errors);
                 return outcome(done, errors);

@@ -47,6 +47,7 @@ mod watch;
 
 pub use bans::bans;
 pub use bridges::bridges;
+pub use cli::ApiArguments;
 pub use cli::{ActionsCommand, DeadLettersCommand};
 pub use cli::{AlarmsCommand, WebhookCommand};
 pub use cli::{

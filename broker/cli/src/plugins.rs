@@ -9,7 +9,7 @@ use broker_plugins::limits::UNPACKED_BYTES_MAX;
 use broker_plugins::{FILES, Folder, Package, template};
 use serde_json::{Value, json};
 
-use crate::broker::{Broker, CliError, default_config, encoded, outcome, report};
+use crate::broker::{Broker, CliError, default_config, encoded, local_config, outcome, report};
 use crate::{BrokerArguments, OnePlugin, Outcome, PluginsCommand};
 
 const BASE: &str = "/api/v5/plugins";
@@ -162,10 +162,8 @@ fn allow(sha256: &str, config: Option<&Path>, environment: Environment) -> Resul
 
 fn data_dir(config: Option<&Path>, environment: Environment) -> Result<PathBuf, CliError> {
     let config = config.or_else(default_config);
-    let loaded = broker_config::load(config, environment);
-    let loaded = loaded.map_err(|error| CliError::Failed(error.to_string()))?;
-    let configured = &loaded.config.node.data_dir;
-    Ok(crate::broker::data_dir(configured, config))
+    let loaded = local_config(config, environment).map_err(CliError::Failed)?;
+    Ok(crate::broker::data_dir(&loaded.node.data_dir, config))
 }
 
 fn install(
@@ -179,7 +177,13 @@ fn install(
     let package = Package::read(&archive).map_err(refused)?;
     let broker = Broker::of(arguments, environment.clone())?;
     // This needs the broker's data directory. Without it, the upload fails with instructions.
-    _ = allow(&package.sha256, arguments.config.as_deref(), environment);
+    if arguments.api.url.is_none() {
+        _ = allow(
+            &package.sha256,
+            arguments.api.config.as_deref(),
+            environment,
+        );
+    }
     // The checksum is a safe multipart boundary: no archive contains its own.
     let (id, boundary) = (package.manifest.id(), &package.sha256);
     let head = format!(

@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 
 use broker_access::{Translation, rules_of_emqx, rules_of_mosquitto};
 
-use crate::broker::outcome;
+use crate::broker::{outcome, require_local};
 use crate::{Outcome, RulesCommand, RulesOrigin};
 
 /// Bytes of another broker's ACL file. More: refused.
@@ -25,11 +25,16 @@ pub fn rules(
     stderr: &mut impl Write,
 ) -> io::Result<Outcome> {
     let RulesCommand::Import {
-        from: Some(from), ..
+        from: Some(from),
+        broker,
+        ..
     } = command
     else {
         return outcome(running::rules(command, environment, out, stderr), stderr);
     };
+    if let Err(error) = require_local(&broker.api, "--from only translates; import its output") {
+        return outcome(Err(error), stderr);
+    }
     let text = broker_config::text_of(input, INPUT_BYTES_MAX)
         .map_err(|error| io::Error::new(error.kind(), format!("standard input: {error}")))?;
     let translated = match from {
@@ -68,12 +73,7 @@ mod tests {
             file: None,
             from: Some(RulesOrigin::Mosquitto),
             dry_run: false,
-            broker: BrokerArguments {
-                only_node: None,
-                config: None,
-                key: None,
-                json: false,
-            },
+            broker: BrokerArguments::default(),
         };
         for (text, outcome, written, diagnostics) in [
             (

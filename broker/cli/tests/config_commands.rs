@@ -124,12 +124,7 @@ fn reset_works_while_the_broker_is_down() {
         let command = ConfigCommand::Reset {
             name: key.to_owned(),
             dry_run: false,
-            broker: BrokerArguments {
-                only_node: None,
-                config: None,
-                key: None,
-                json: false,
-            },
+            broker: BrokerArguments::default(),
         };
         let data_dir = folder.path().display().to_string();
         let variable = ("SKEIN__NODE__DATA_DIR".to_owned(), data_dir);

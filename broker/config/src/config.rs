@@ -17,6 +17,7 @@ use crate::section::{
 };
 use crate::section::{DashboardConfig, PrometheusConfig, QueuesConfig, StreamsConfig};
 use crate::section::{ExhookConfig, PluginsConfig, RuleEngineConfig, SchemaRegistryConfig};
+use crate::unset::Unset;
 use crate::{
     CHANGES_FILE, Changes, Effective, FileSnapshot, Finding, Key, LoadError, Origin, Override,
     TypedDocuments, check, environment, read, warnings,
@@ -200,16 +201,55 @@ pub fn load_snapshot(
 }
 
 /// Loads a configuration with defaults in place of invalid values, which is enough to locate a
-/// running broker. `None` if the file cannot be parsed.
+/// running broker. `None` if the file cannot be parsed, or `node.data_dir` needs a variable that is not set.
 #[must_use]
 pub fn load_lenient(
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Option<Config> {
-    let environment = environment.into_iter().collect();
-    let written = FileSnapshot::read(file, &environment).ok()?;
-    let (loaded, _) = read_all(Ok(written), &Changes::default(), &environment);
+    let (loaded, ..) = read_lenient(file, &environment.into_iter().collect())?;
     Some(loaded.config)
+}
+
+/// Like [`load_effective`], for a shell that lacks variables of the broker, such as its secrets. Also returns the
+/// keys that need those. Their values are meaningless, and the checks between keys are skipped.
+///
+/// # Errors
+///
+/// As [`load`], for the other keys.
+pub fn load_partial(
+    file: Option<&Path>,
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Result<(Loaded, Vec<String>), LoadError> {
+    let environment: BTreeMap<_, _> = environment.into_iter().collect();
+    let error = match load_effective(file, environment.clone()) {
+        Ok(loaded) => return Ok((loaded, Vec::new())),
+        Err(error) => error,
+    };
+    let read = read_lenient(file, &environment).filter(|(_, unset, _)| !unset.keys.is_empty());
+    let (loaded, unset, mut findings) = read.ok_or(error)?;
+    findings.retain(|finding| !unset.origins.contains(&finding.origin));
+    if findings.is_empty() {
+        Ok((loaded, unset.keys))
+    } else {
+        Err(LoadError { findings })
+    }
+}
+
+/// Reads all layers despite invalid values and unset variables.
+fn read_lenient(
+    file: Option<&Path>,
+    environment: &BTreeMap<String, String>,
+) -> Option<(Loaded, Unset, Vec<Finding>)> {
+    let (written, unset) = Unset::read(file, environment)?;
+    let (loaded, _) = read_all(Ok(written), &Changes::default(), environment);
+    let data_dir = &loaded.config.node.data_dir;
+    if Unset::is_in(data_dir) {
+        return None;
+    }
+    let changes = read::changes(&Path::new(data_dir).join(CHANGES_FILE)).unwrap_or_default();
+    let (loaded, findings) = read_all(Ok(loaded.written), &changes, environment);
+    Some((loaded, unset, findings))
 }
 
 fn read_and_validate(

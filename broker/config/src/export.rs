@@ -16,7 +16,7 @@ use crate::{Changes, Effective, FileSnapshot, LoadError, Origin, REDACTED, json_
 const HEADER: &str = "\
 # Exported from Skein: the configuration file, the run-time changes and the environment.
 # Devices, and the users, ACL rules and bans of the built-in database, are not included.
-# To keep or move those, use a backup: see `skein data backup --help`.
+# `skein acl export` prints the ACL rules, and a backup has everything: see `skein data backup --help`.
 ";
 
 /// It has a single underscore, so these variables do not override keys.

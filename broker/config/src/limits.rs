@@ -55,6 +55,8 @@ pub(crate) struct LimitCheck {
     /// The estimated size of what is written directly at each path.
     sizes: BTreeMap<Vec<String>, usize>,
     substitutions: Vec<Substitution>,
+    /// The names in substitutions that are not optional.
+    required: Vec<String>,
 }
 
 struct Substitution {
@@ -91,6 +93,16 @@ impl LimitCheck {
         let (tree, _) = check.document(text, origin, folder)?;
         check.check_expansion(environment)?;
         Ok(tree)
+    }
+
+    /// The environment variables that `text` and its includes need, unless they are keys of the configuration.
+    pub(crate) fn required_names(
+        text: &str,
+        (origin, folder): (&Origin, &Path),
+    ) -> Result<Vec<String>, Finding> {
+        let mut check = Self::default();
+        check.document(text, origin, folder)?;
+        Ok(check.required)
     }
 
     /// Parses and walks one text; also whether a file was inlined into it.
@@ -137,12 +149,22 @@ impl LimitCheck {
                 }
             }
             AstNode::Scalar { value, .. } => bytes += value.raw.len(),
-            AstNode::Substitution { segments, pos, .. } => {
+            AstNode::Substitution {
+                segments,
+                optional,
+                list_suffix,
+                pos,
+                ..
+            } => {
                 let origin = origin.at_line(pos.line);
                 let count = self.substitutions.len() + 1;
                 too_many(count, SUBSTITUTIONS_MAX, "substitutions")
                     .map_err(|why| Finding::new(&origin, why))?;
                 let target: Vec<_> = segments.iter().map(|it| it.text.clone()).collect();
+                if !*optional {
+                    let first_item = if *list_suffix { "_0" } else { "" };
+                    self.required.push(target.join(".") + first_item);
+                }
                 self.substitutions.push(Substitution {
                     owner: self.path.clone(),
                     targets: [[&self.path[..self.root], &target[..]].concat(), target],

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{BrokerArguments, MigrateArguments};
+use super::{ApiArguments, BrokerArguments, MigrateArguments};
 
 /// Subcommands of `skein config`.
 #[derive(Debug, Subcommand)]
@@ -15,7 +15,7 @@ pub enum ConfigCommand {
         file: PathBuf,
     },
     /// Compare a running broker's values with its configuration file, to show what a reload or restart would change; exit code 1 if they
-    /// differ
+    /// differ, or if a run-time change overrides the file
     Diff {
         /// The target broker.
         #[command(flatten)]
@@ -89,12 +89,9 @@ pub enum ConfigCommand {
     },
     /// List a running broker's effective values and their origins; if none responds, the values that it would start with
     Show {
-        /// The broker's configuration file, used to find its API; default: /etc/skein/skein.conf if it exists
-        #[arg(long, value_name = "FILE")]
-        config: Option<PathBuf>,
-        /// File with an API key, `name:secret`; default: `api.key` in the broker's data directory
-        #[arg(long, value_name = "FILE")]
-        key: Option<PathBuf>,
+        /// The target broker.
+        #[command(flatten)]
+        api: ApiArguments,
         /// No effect: origins are always shown
         #[arg(long)]
         origin: bool,

@@ -35,6 +35,7 @@ pub enum CutoverCommand {
 
 /// The old broker and the new one.
 #[derive(Args, Clone, Debug)]
+#[command(mut_arg("api_cacert", |it| it.long("api-cacert").alias(None)))]
 pub struct CutoverArguments {
     /// The kind of the old broker
     #[arg(long, value_name = "BROKER")]

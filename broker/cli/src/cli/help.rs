@@ -2,6 +2,7 @@
 
 use core::fmt::Write as _;
 
+use clap::error::{ContextKind, Error, ErrorKind};
 use clap::{Command, CommandFactory as _, FromArgMatches as _};
 
 use super::Cli;
@@ -36,9 +37,22 @@ impl Cli {
     /// Parses the arguments of the process. Exits after an error, or after printing the help.
     #[must_use]
     pub fn from_arguments() -> Self {
-        let matches = grouped(Self::command()).get_matches();
+        let matches = grouped(Self::command()).try_get_matches();
+        let matches = matches.unwrap_or_else(|error| explain_url(error).exit());
         Self::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
     }
+}
+
+/// Says why a command does not know `--url`.
+fn explain_url(error: Error) -> Error {
+    let argument = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+    let is_url = matches!(argument.as_deref(), Some("--url" | "--api-url"));
+    if error.kind() != ErrorKind::UnknownArgument || !is_url {
+        return error;
+    }
+    let message = "--url is not for commands that work on local files: run those on the broker's machine.\n\
+        Other commands take it after their full name, as in `skein clients list --url URL --key FILE`.\n";
+    Error::raw(ErrorKind::UnknownArgument, message)
 }
 
 /// Replaces the list of commands, because clap has headings only for options.

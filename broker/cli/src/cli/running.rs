@@ -5,15 +5,42 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-/// Selects a running broker and the output format. Exit code 1 if it refuses the request, 2 if it can't be reached.
-#[derive(Args, Clone, Debug)]
-pub struct BrokerArguments {
+/// Locates the API of a running broker, on this machine or by its URL.
+#[derive(Args, Clone, Debug, Default)]
+pub struct ApiArguments {
     /// The broker's configuration file, used to find its API; default: /etc/skein/skein.conf if it exists
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// File with an API key, `name:secret`; default: `api.key` in the broker's data directory
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
+    /// URL of a remote broker's API, such as `https://mqtt.example.org:18083`; needs --key
+    #[arg(
+        id = "api_url",
+        long = "url",
+        alias = "api-url",
+        value_name = "URL",
+        conflicts_with = "config"
+    )]
+    pub url: Option<String>,
+    /// CA bundle (PEM) used to verify the API at that URL; without one, the system's CAs
+    #[arg(
+        id = "api_cacert",
+        long = "cacert",
+        alias = "api-cacert",
+        value_name = "FILE",
+        requires = "api_url",
+        conflicts_with = "config"
+    )]
+    pub cacert: Option<PathBuf>,
+}
+
+/// Selects a running broker and the output format. Exit code 1 if it refuses the request, 2 if it can't be reached.
+#[derive(Args, Clone, Debug, Default)]
+pub struct BrokerArguments {
+    /// Its API.
+    #[command(flatten)]
+    pub api: ApiArguments,
     /// Print JSON; lists have one object per line
     #[arg(long)]
     pub json: bool,

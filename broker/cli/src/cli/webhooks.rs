@@ -16,6 +16,7 @@ pub enum AlarmsCommand {
 #[derive(Debug, Subcommand)]
 pub enum WebhookCommand {
     /// Add a webhook
+    #[command(mut_arg("api_url", |it| it.long("api-url").alias(None)))]
     Add {
         /// Letters, digits, `_` and `-`
         name: String,

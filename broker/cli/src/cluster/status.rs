@@ -1,17 +1,16 @@
 //! `skein cluster status`.
 
-use std::path::Path;
-
+use crate::ApiArguments;
 use crate::broker::{Broker, CliError};
 
 /// Fetches the cluster status as text or JSON.
 pub(super) fn status(
-    config: Option<&Path>,
+    api: &ApiArguments,
     environment: impl IntoIterator<Item = (String, String)>,
     json: bool,
 ) -> Result<String, String> {
     let form = if json { "?format=json" } else { "" };
-    let broker = Broker::find(config, None, environment)?;
+    let broker = Broker::find(api, environment)?;
     let response = broker.request("GET", &format!("/cluster{form}"), "");
     response.map_err(CliError::into_reason)
 }

@@ -1,23 +1,22 @@
 //! `skein data checkpoint NAME`.
 
 use std::io::Write;
-use std::path::Path;
 
 use serde_json::Value;
 
 use super::CliError;
-use crate::Outcome;
 use crate::broker::Broker;
+use crate::{ApiArguments, Outcome};
 
 /// Creates a checkpoint on a running broker and prints its path.
 pub(super) fn data_checkpoint(
     name: &str,
-    config: Option<&Path>,
+    api: &ApiArguments,
     environment: impl IntoIterator<Item = (String, String)>,
     json: bool,
     out: &mut dyn Write,
 ) -> Result<Outcome, CliError> {
-    let broker = Broker::find(config, None, environment).map_err(CliError::Failed)?;
+    let broker = Broker::find(api, environment).map_err(CliError::Failed)?;
     // This can take as long as flushing the memtables.
     let response = broker.request("PUT", "/store/checkpoints", name)?;
     if json {

@@ -98,7 +98,9 @@ def test_an_overridden_acl_is_named_everywhere_until_it_is_reset(broker):
     (broker.folder / "acl").write_text("deny all publish,subscribe secret/#\n")
     broker.settings["authorization.sources"] = [{"type": "file", "path": str(broker.folder / "acl")}]
     advice = "skein config reset authorization.sources"
-    for said in check(broker), run(broker, "config", "diff"), run(broker, "config", "reload"):
+    diff = broker.cli("config", "diff", "--config", broker.config_file())
+    assert diff.returncode == 1
+    for said in check(broker), diff.stdout, run(broker, "config", "reload"):
         assert advice in said
     assert broker.terminate() == 0
     broker.start()

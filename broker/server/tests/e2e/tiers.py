@@ -321,7 +321,7 @@ AREAS = {
     "management": """
         alarm api changes config containers counters cutover demo emqx everyday example files first_day guide health
         inspection journal live_settings loadgen migrate monitoring observability operating pages process reference
-        request reverse_proxy service terminal tutorial
+        remote request reverse_proxy service terminal tutorial why
     """,
     "storage": """
         backup commit_interval discards disk offline_sessions persistence queues sleeping_devices store streams
