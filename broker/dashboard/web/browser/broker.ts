@@ -52,6 +52,8 @@ function program(): string {
 
 export class Broker {
   readonly folder = mkdtempSync(join(tmpdir(), "skein-dashboard-"));
+  /** The text of its configuration file. */
+  config = "";
   url = "";
   log = "";
   mqttUrl = "";
@@ -74,7 +76,7 @@ export class Broker {
     ]);
     this.url = `http://${api}`;
     this.mqttUrl = `mqtt://${tcp}`;
-    writeFileSync(join(this.folder, "skein.conf"), "");
+    writeFileSync(join(this.folder, "skein.conf"), this.config);
     this.process = spawn(program(), ["run", "--config", "skein.conf"], {
       cwd: this.folder,
       env: Object.fromEntries(variables),

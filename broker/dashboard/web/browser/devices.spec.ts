@@ -52,6 +52,7 @@ test("enrolment warns of a lockout if the only authenticator is disabled", async
   await button(page, "Enrol").click();
   await answer(page, "Apply", "no authenticator knows");
   await expect(page.getByText("every client now needs credentials")).toBeVisible();
+  await expect(page.getByRole("link", { name: "Confine each device" })).toHaveAttribute("href", "/acl?tab=all");
 });
 
 test("a command to an MQTT 3 client needs a response topic, and a failure replaces the last reply", async ({

@@ -240,6 +240,9 @@ def test_a_cluster_is_restored_as_the_guide_says_with_its_newest_archive(nodes):
         name = ok(node, "POST", "/data/export")["filename"]
         run(node, "data", "backup", "save", name, "--to", "backup.skein")
 
+    names = fill(nodes[0])
+    ok(nodes[0], "POST", "/authorization/sources", ACL)
+    ok(nodes[0], "POST", "/banned", {"as": "clientid", "who": "stolen"})
     rule(nodes[0], 'SELECT * FROM "t"', name="deleted")
     back_up(nodes[0])
     rule(nodes[0], 'SELECT * FROM "t"', name="added")
@@ -258,7 +261,11 @@ def test_a_cluster_is_restored_as_the_guide_says_with_its_newest_archive(nodes):
         )
     settle(*nodes)
     until(lambda: [rules(node) for node in nodes] == [["added"]] * 3, "the newest archive has won")
-    assert len(ok(nodes[0], "GET", "/config/history")) == 3
+    assert len(ok(nodes[0], "GET", "/config/history")) == 4
+    check(nodes[1], names)
+    for node in nodes:
+        node.dial().connect("stolen", code=BANNED)
+        assert node.client().publish("secret", "x", 1).code == NOT_AUTHORIZED
     ok(nodes[0], "DELETE", "/rules/added")
     assert [rules(node) for node in nodes] == [[]] * 3
     assert "config_not_shared" not in "".join(node.log() for node in nodes)

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import time
@@ -134,6 +135,7 @@ def start_broker(terminal, broker):
 
 def enrol_and_confine(terminal, broker):
     terminal.paste("devices enrol")
+    terminal.paste("acl add")
     assert terminal.paste("mosquitto_pub") == ""
     assert len(ok(broker, "GET", "/devices?limit=1000")["data"]) == 500
     until(lambda: ok(broker, "GET", "/devices/sensor-1")["state"] == "offline", "the sensor has left")
@@ -142,7 +144,6 @@ def enrol_and_confine(terminal, broker):
     impostor = f'mosquitto_pub -V 5 -p {broker.port} -i sensor-3 -u sensor-1 -P "$password" -t a -n'
     terminal.run(impostor, [BAD_CREDENTIALS])
 
-    terminal.paste("acl add")
     terminal.paste("devices/sensor-2/telemetry")
     until(lambda: "devices/sensor-2/telemetry" in terminal.run("skein why sensor-1"), "the denial is recorded")
     terminal.paste("skein why")
@@ -186,10 +187,35 @@ def back_up(terminal):
     assert all(name in restored for name in ("users", "rules", "bans", "changes.json"))
 
     terminal.paste("config export")
+    assert terminal.run("cat fleet.acl") == "allow all publish,subscribe devices/${username}/#\n"
     exported = terminal.run("cat fleet.conf")
     assert "INSERT INTO readings" in exported and "peer_cert_as_clientid" in exported
     assert terminal.run('printf %s "$PGPASSWORD"') not in exported and "YOUR/WEBHOOK" not in exported
     terminal.run("skein config export --secrets-file secrets; (set -a; . ./secrets; skein config check fleet.conf)")
+
+
+def lose_the_disk(terminal, broker):
+    """An empty broker stays closed, and the guide's procedure brings back all that the later steps need."""
+
+    def wipe():
+        assert broker.terminate() == 0
+        shutil.rmtree(broker.folder / "data")
+
+    wipe()
+    broker.start()
+    terminal.run(f"mosquitto_pub -V 5 -p {broker.port} -t a -n", [NOT_AUTHORIZED])
+    terminal.run('mosquitto_pub "${sensor1[@]}" -t devices/sensor-1/telemetry -n', [BAD_CREDENTIALS])
+    assert "denied" in terminal.run('mosquitto_sub "${sensor2[@]}" -t "#" -t "devices/sensor-2/#" -E')
+    assert "Not authorized" in terminal.run('mosquitto_pub "${sensor2[@]}" -t devices/sensor-2/telemetry -n')
+
+    wipe()
+    (procedure,) = (it for it in blocks("broker/docs/guide/backup.md") if "systemctl stop" in it)
+    procedure = re.sub(r"sudo systemctl .*|sudo (-u skein )?|-o skein -g skein", "", procedure)
+    terminal.run(procedure.replace("/var/lib/skein", "data"))
+    broker.start()
+    assert len(ok(broker, "GET", "/devices?limit=1000")["data"]) == 500
+    assert terminal.run('mosquitto_pub "${sensor1[@]}" -t devices/sensor-1/status -n') == ""
+    terminal.run('mosquitto_pub "${sensor2[@]}" -t devices/sensor-2/telemetry -n', [BANNED])
 
 
 def grow(terminal, broker):
@@ -243,6 +269,7 @@ def test_the_tutorial_leads_to_three_nodes_without_an_alarm(terminal, idle, chat
     send_alarms(terminal, chat)
     terminal.paste("devices revoke", [BANNED])
     back_up(terminal)
+    lose_the_disk(terminal, idle)
     grow(terminal, idle)
     for number in NODES:
         check_node(terminal, idle, number)
