@@ -122,8 +122,7 @@ impl Config {
     fn commit_settings(&self) -> CommitSettings {
         CommitSettings {
             interval: self.store.commit_interval.0,
-            removal_delay: (self.store.sync_interval.0 / 10)
-                .min(CommitSettings::PACED.removal_delay),
+            linger: (self.store.sync_interval.0 / 10).min(CommitSettings::PACED.linger),
         }
     }
 

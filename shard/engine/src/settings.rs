@@ -145,15 +145,15 @@ impl Default for Settings {
 pub struct CommitSettings {
     /// How long a write waits while the shard has other work. Zero disables all waiting.
     pub interval: Duration,
-    /// How long the removal of a delivered message waits for another write. No write waits longer.
-    pub removal_delay: Duration,
+    /// How long the writes of messages are held while nothing waits for them. No write waits longer.
+    pub linger: Duration,
 }
 
 impl CommitSettings {
     /// The broker's defaults.
     pub const PACED: Self = Self {
         interval: Duration::from_millis(8),
-        removal_delay: Duration::from_millis(100),
+        linger: Duration::from_millis(100),
     };
 }
 

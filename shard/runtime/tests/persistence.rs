@@ -98,7 +98,7 @@ fn an_idle_shard_does_not_wait_for_the_commit_interval() {
     let folder = tempfile::tempdir().unwrap();
     let commit = CommitSettings {
         interval: Duration::from_hours(1),
-        removal_delay: Duration::from_hours(1),
+        linger: Duration::from_hours(1),
     };
     let settings = ShardsSettings {
         engine: Arc::new(Settings {

@@ -8,7 +8,7 @@ use crate::settings::CommitSettings;
 
 /// Keeps a batch open while the shard has other work, for at most the commit interval.
 ///
-/// A batch that has only removals, for which nothing waits, stays open on an idle shard too.
+/// A batch that nothing waits for lingers: it stays open on an idle shard too.
 #[derive(Debug)]
 pub(crate) struct Pacer {
     settings: CommitSettings,
@@ -18,8 +18,8 @@ pub(crate) struct Pacer {
 /// The state of the open batch at the end of the last turn.
 #[derive(Clone, Copy, Debug)]
 struct OpenBatch {
-    /// The number of its operations, if it can wait on an idle shard.
-    removals: Option<usize>,
+    /// The number of its operations, if it lingers.
+    lingering: Option<usize>,
     due: Instant,
 }
 
@@ -40,13 +40,13 @@ impl Pacer {
     /// Whether the open batch must be submitted when the shard becomes idle.
     #[inline]
     pub(super) fn waits_for_idle(&self) -> bool {
-        self.open.is_some_and(|it| it.removals.is_none())
+        self.open.is_some_and(|it| it.lingering.is_none())
     }
 
     /// Whether the batch is open, and its deadline still holds.
     pub(super) fn covers(&self, batch: &Batch) -> bool {
         self.open.is_some_and(|open| {
-            open.removals
+            open.lingering
                 .is_none_or(|count| count == batch.operations.len() && !batch.urgent)
         })
     }
@@ -60,14 +60,14 @@ impl Pacer {
     pub(super) fn keeps_open(&mut self, batch: &Batch, now: Instant) -> bool {
         let operations = &batch.operations;
         let mut open = self.open.unwrap_or(OpenBatch {
-            removals: Some(0),
-            due: now + self.settings.removal_delay,
+            lingering: Some(0),
+            due: now + self.settings.linger,
         });
-        open.removals = open
-            .removals
-            .filter(|&seen| !batch.urgent && operations.iter().skip(seen).all(is_removal))
+        open.lingering = open
+            .lingering
+            .filter(|&seen| !batch.urgent && operations.iter().skip(seen).all(can_linger))
             .map(|_| operations.len());
-        if open.removals.is_none() || self.settings.interval.is_zero() {
+        if open.lingering.is_none() || self.settings.interval.is_zero() {
             open.due = open.due.min(now + self.settings.interval);
         }
         self.open =
@@ -76,9 +76,19 @@ impl Pacer {
     }
 }
 
-const fn is_removal(operation: &Operation) -> bool {
+/// Whether the operation has no effect until a restart. Actions and streams deliver only what is written, and in a
+/// cluster, routes and wills follow the commit of a session's changes.
+const fn can_linger(operation: &Operation) -> bool {
     matches!(
         operation,
-        Operation::DropFlight { .. } | Operation::Remove(_)
+        Operation::DropFlight { .. }
+            | Operation::DropReceipt { .. }
+            | Operation::DropRetained(_)
+            | Operation::Enqueue(_)
+            | Operation::PutFlight { .. }
+            | Operation::PutReceipt { .. }
+            | Operation::PutReplica { .. }
+            | Operation::PutRetained(_)
+            | Operation::Remove(_)
     )
 }

@@ -148,6 +148,12 @@ fn a_failed_store_gets_nothing_and_nothing_is_durable() {
 
 /// Queues a message whose acknowledgement waits.
 fn publish(journal: &mut Journal, change: fn(&mut Enqueue)) -> Number {
+    let number = enqueue(journal, change);
+    journal.request_sync();
+    number
+}
+
+fn enqueue(journal: &mut Journal, change: fn(&mut Enqueue)) -> Number {
     let message = MessageRef {
         topic: TopicRef::new("t").expect("it is valid"),
         payload: b"",
@@ -176,7 +182,6 @@ fn publish(journal: &mut Journal, change: fn(&mut Enqueue)) -> Number {
     };
     change(&mut enqueue);
     journal.push(Operation::Enqueue(Box::new(enqueue)));
-    journal.request_sync();
     number
 }
 
@@ -244,6 +249,20 @@ fn a_removal_waits_for_another_write_a_waiter_or_its_limits() {
         assert_eq!(submitted_at(&mut journal, due).len(), 1);
         assert_eq!(journal.next_timeout(), None);
     }
+}
+
+#[test]
+fn messages_that_nothing_waits_for_share_a_batch_on_an_idle_shard() {
+    let mut journal = journal();
+    let kept = enqueue(&mut journal, |_| {});
+    for millis in 0..100 {
+        let number = enqueue(&mut journal, |_| {});
+        assert!(submitted_at(&mut journal, millis).is_empty() && !journal.waits_for_idle());
+        remove(&mut journal, number);
+    }
+    let batch = submitted_at(&mut journal, 100).remove(0);
+    assert!(matches!(&batch.operations[..], [Operation::Enqueue(it)] if it.number == kept));
+    assert!(!batch.urgent);
 }
 
 #[test]

@@ -344,7 +344,7 @@ fn a_message_in_the_open_batch_of_a_deposed_leader_reaches_the_next() {
     let mut nodes = Nodes::with(&[1, 1, 1], |_, it| {
         it.commit = CommitSettings {
             interval: SECOND,
-            removal_delay: SECOND,
+            linger: SECOND,
         }
     });
     let name = nodes.led_by(0, "s");
