@@ -77,8 +77,8 @@ impl Sink for Image {
     }
 
     fn delete_range(&mut self, family: Family, start: &[u8], end: &[u8]) {
-        self.0
-            .retain(|(other, key), _| *other != family || !(start..end).contains(&key.as_slice()));
+        let range = (family, start.to_vec())..(family, end.to_vec());
+        self.0.extract_if(range, |_, _| true).for_each(drop);
     }
 
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {

@@ -31,6 +31,7 @@ mod number;
 mod operation;
 mod pool;
 mod reader;
+mod recent_entries;
 mod recent_refcounts;
 mod record;
 mod session_kind;

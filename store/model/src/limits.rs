@@ -17,6 +17,10 @@ pub const SHARED_ENTRY_BYTES_MAX: usize = 64;
 /// Bodies whose reference count is cached. Full: the oldest count is evicted, and a later sweep deletes its body.
 pub const RECENT_BODIES_MAX: usize = 1 << 18;
 
+/// Queue entries that the writer remembers, besides those of one operation. Full: it forgets them, and their removals
+/// leave tombstones.
+pub const RECENT_ENTRIES_MAX: usize = 1 << 15;
+
 /// Decrements of uncached reference counts between sweeps. Full: a sweep begins.
 pub const SWEEP_RELEASES: u64 = 1 << 16;
 

@@ -12,12 +12,13 @@ use wire_mqtt::PacketId;
 
 pub use self::queue::Purged;
 use crate::key::{
-    BodyKey, DelayedKey, FlightKey, MetaKey, ProducerKey, QuarantineKey, ReceiptKey, RetainedKey,
-    SessionKey, SessionPart,
+    BodyKey, DelayedKey, EntryKey, FlightKey, MetaKey, ProducerKey, QuarantineKey, ReceiptKey,
+    RetainedKey, SessionKey, SessionPart,
 };
 use crate::limits::SWEEP_RELEASES;
 use crate::operation::{Operation, Origin, PutSequence, PutSession, PutSubscription, PutWill};
 use crate::pool::PoolWriter;
+use crate::recent_entries::RecentEntries;
 use crate::recent_refcounts::RecentRefcounts;
 use crate::record::{Body, Flight, Receipt, Refcount, Will, write_number};
 use crate::{Append, BufferKey, Due, Family, Home, LwwTimestamp, Number, Release, WallClock};
@@ -34,6 +35,10 @@ pub trait Sink {
     fn delete_range(&mut self, family: Family, start: &[u8], end: &[u8]);
     /// Sets `key` to `value`.
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]);
+    /// Removes a key that was put exactly once, and not deleted since. The two writes cancel out and leave no tombstone.
+    fn single_delete(&mut self, family: Family, key: &[u8]) {
+        self.delete(family, key);
+    }
 }
 
 /// Encodes operations as blind writes, without reading the store.
@@ -45,6 +50,7 @@ pub trait Sink {
 #[derive(Debug)]
 pub struct Writer {
     clock: WallClock,
+    recent_entries: RecentEntries,
     recent_refcounts: RecentRefcounts,
     pub(crate) pool: PoolWriter,
     /// Exclusive upper bound of all numbers seen.
@@ -66,6 +72,7 @@ impl Writer {
     pub const fn new(clock: WallClock, next: Number, recent_max: usize) -> Self {
         Self {
             clock,
+            recent_entries: RecentEntries::new(next),
             recent_refcounts: RecentRefcounts::new(recent_max),
             pool: PoolWriter::new(),
             next,
@@ -178,7 +185,16 @@ impl Writer {
     pub fn quarantine(&mut self, family: Family, key: &[u8], value: &[u8], sink: &mut impl Sink) {
         self.set_key(|out| QuarantineKey { family, key }.write_to(out));
         sink.put(Family::Quarantine, &self.key, value);
-        sink.delete(family, key);
+        self.delete(family, key, sink);
+    }
+
+    /// Deletes a record of any family.
+    fn delete(&mut self, family: Family, key: &[u8], sink: &mut impl Sink) {
+        if entry_key(family, key).is_some_and(|key| self.recent_entries.take(key)) {
+            sink.single_delete(family, key);
+        } else {
+            sink.delete(family, key);
+        }
     }
 
     fn append(&mut self, position: Number, append: &Append, sink: &mut impl Sink) {
@@ -344,4 +360,9 @@ impl Writer {
             self.next = Number(number.0.saturating_add(1));
         }
     }
+}
+
+/// The decoded key, if it is that of a queue entry.
+fn entry_key(family: Family, key: &[u8]) -> Option<EntryKey> {
+    (family == Family::Queue).then(|| EntryKey::decode(key).ok())?
 }

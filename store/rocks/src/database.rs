@@ -68,8 +68,10 @@ pub struct Database {
     opened_at: Instant,
     /// When free space was last confirmed, in milliseconds since opening; 0 if never.
     pub(crate) space_checked_ms: AtomicU64,
-    /// Per family, the bytes deleted by range since it was last compacted.
+    /// Per family, the estimated bytes deleted by range since its last pass began.
     pub(crate) cleared_bytes: [AtomicU64; Family::ALL.len()],
+    /// The log entries trimmed since the last pass over the logs began.
+    pub(crate) trimmed_entries: AtomicU64,
     /// Whether the WAL has unsynced writes.
     pub(crate) has_unsynced: AtomicBool,
     /// `None` with a single writer, whose writes become visible atomically.
@@ -104,6 +106,7 @@ impl Database {
             opened_at: Instant::now(),
             space_checked_ms: AtomicU64::new(0),
             cleared_bytes: Family::ALL.map(|_| AtomicU64::new(0)),
+            trimmed_entries: AtomicU64::new(0),
             has_unsynced: AtomicBool::new(false),
             pending_writes: (options.writers.get() > 1).then(PendingWrites::default),
             on_append: OnceLock::new(),

@@ -121,7 +121,10 @@ fn family_options(family: Family, cache: &Cache) -> DbOptions {
     if is_short_lived(family) {
         // Compact late, when most records have been deleted.
         options.set_level_zero_file_num_compaction_trigger(LEVEL0_FILES_MAX);
-        // Compact files with ranges that are half tombstones, which slow down scans.
+    }
+    if is_bookkeeping(family) {
+        // Compact files with ranges that are half tombstones, which slow down scans. A flushed file spans all keys, so
+        // this rewrites the whole family, which is too costly for those that hold messages.
         options.add_compact_on_deletion_collector_factory(4096, 2048, 0.5);
     }
     if family == Family::Holders {
@@ -145,6 +148,14 @@ fn insert_hint_bytes(family: Family) -> Option<usize> {
 /// Whether the family gets point lookups that may miss.
 const fn is_read_by_key(family: Family) -> bool {
     matches!(family, Family::Bodies | Family::Dropped | Family::Holders)
+}
+
+/// Whether the records are tiny and short-lived, and are scanned often.
+const fn is_bookkeeping(family: Family) -> bool {
+    matches!(
+        family,
+        Family::Dropped | Family::Flight | Family::Holders | Family::Receipts
+    )
 }
 
 /// Whether most records are removed soon after they were written.

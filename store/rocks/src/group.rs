@@ -4,9 +4,18 @@ use rocksdb::{ColumnFamily, WriteBatch};
 use store_model::{Family, Refcount, Sink};
 
 use crate::limits::PART_WRITES_MIN;
+use crate::salvage::varint;
 
 /// A serialized write batch begins with a sequence number of 8 bytes and a count of 4, as in the WAL.
 const HEADER_BYTES: usize = 12;
+
+/// The tags of the records in a serialized write batch. All but log data name a column family.
+const LOG_DATA: u8 = 3;
+const DELETE: u8 = 4;
+const PUT: u8 = 5;
+const MERGE: u8 = 6;
+const SINGLE_DELETE: u8 = 8;
+const DELETE_RANGE: u8 = 14;
 
 /// A position between two writes of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,4 +141,32 @@ impl Sink for Group<'_> {
     fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
         self.batch.put_cf(self.family(family), key, value);
     }
+
+    fn single_delete(&mut self, family: Family, key: &[u8]) {
+        self.batch.single_delete_cf(self.family(family), key);
+    }
+}
+
+/// A copy of a serialized group that can be replayed over tables which may already hold its puts: each single delete,
+/// which would cancel only one of the two, becomes a plain one. `None` if the group is malformed.
+pub(crate) fn with_plain_deletes(batch: &[u8]) -> Option<Vec<u8>> {
+    let (mut copy, mut rest) = (batch.to_vec(), batch.get(HEADER_BYTES..)?);
+    while let Some(&tag) = rest.split_off_first() {
+        if tag == SINGLE_DELETE {
+            copy[batch.len() - rest.len() - 1] = DELETE;
+        }
+        let fields = match tag {
+            DELETE | LOG_DATA | SINGLE_DELETE => 1,
+            DELETE_RANGE | MERGE | PUT => 2,
+            _ => return None,
+        };
+        if tag != LOG_DATA {
+            varint(&mut rest)?;
+        }
+        for _ in 0..fields {
+            let length = varint(&mut rest)?;
+            rest.split_off(..length)?;
+        }
+    }
+    Some(copy)
 }

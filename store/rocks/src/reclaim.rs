@@ -1,6 +1,12 @@
 //! The thread that returns the space of deleted records to the file system.
 //!
 //! `RocksDB` flushes and compacts as data is written, so by itself an idle or full store frees nothing.
+//!
+//! Tombstones only suggest garbage, because many hide records that never reached a table. So unless the disk is under
+//! pressure, a pass measures each range by reading it, and leaves cold data where it is.
+
+#[cfg(test)]
+mod tests;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,8 +14,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use rocksdb::properties::NUM_DELETES_ACTIVE_MEM_TABLE;
-use rocksdb::{CompactOptions, FlushOptions, LiveFile, Range};
-use store_model::{DiskPressure, Family, Number, StoreState};
+use rocksdb::{CompactOptions, FlushOptions, LiveFile, Range, ReadOptions};
+use store_model::{DiskPressure, Family, Number, Operation, StoreState};
 use tracing::warn;
 
 use crate::limits::{COMPACTION_BYTES_MAX, HEADROOM_BYTES_MAX};
@@ -30,6 +36,15 @@ const BUDGET_PARTS: u64 = 16;
 /// The garbage that is worth a flush and a pass under disk pressure.
 const URGENT_BYTES_MIN: u64 = 1 << 20;
 
+/// The new tombstones that are worth a pass however large the family is, because reads must skip them.
+const TOMBSTONES_MIN: u64 = 100_000;
+
+/// The size of a range that is measured and compacted at once: about one table.
+const STEP_BYTES: u64 = 64 << 20;
+
+/// What a table stores for a record besides its key and value.
+const RECORD_OVERHEAD_BYTES: u64 = 8;
+
 /// The free space that is needed besides a compaction's output. `RocksDB` may not recover from a full device.
 const FLUSH_BYTES: u64 = 64 << 20;
 
@@ -48,17 +63,21 @@ pub(crate) struct Reclaimer {
 #[derive(Debug, Default)]
 struct Progress {
     pass: Option<Pass>,
+    /// The fewest tombstones since the last pass began.
+    harmless_tombstones: u64,
     /// The end and the duration of the last pass, if it freed little.
     wasted: Option<(Instant, Duration)>,
     /// How often in a row the disk had no room for a step.
     shortages: u32,
 }
 
-/// A compaction of a whole family, in steps, so that a large one does not hold up the others.
+/// A visit of a whole family, in steps, so that a large one does not hold up the others.
 #[derive(Debug, Default)]
 struct Pass {
     /// The key at which the next step begins.
     cursor: Option<Vec<u8>>,
+    /// The garbage that a range must have; `None` under disk pressure, when all are compacted.
+    garbage_min: Option<u64>,
     took: Duration,
     freed_bytes: u64,
 }
@@ -91,6 +110,12 @@ impl Reclaimer {
             }
             let is_urgent = health == StoreState::Full || space.pressure > DiskPressure::Normal;
             let is_short = is_urgent || space.room_bytes < HEADROOM_BYTES_MAX;
+            if is_urgent {
+                // The ranges that a pass has skipped are visited by the next one.
+                for pass in self.families.iter_mut().filter_map(|it| it.pass.as_mut()) {
+                    pass.garbage_min = None;
+                }
+            }
             if last_round.elapsed() >= if is_short { TICK } else { INTERVAL } {
                 self.begin_passes(is_urgent, budget_bytes);
                 last_round = Instant::now();
@@ -107,46 +132,73 @@ impl Reclaimer {
             0 => GARBAGE_BYTES_MIN,
             _ => (budget_bytes / BUDGET_PARTS).clamp(URGENT_BYTES_MIN, GARBAGE_BYTES_MIN),
         };
+        let garbage_min = (!is_urgent).then_some(garbage_min);
         let database = &*self.database;
-        let (mut files, mut needs_flush) = (database.table_files(), false);
+        flush_deletions(database, garbage_min.unwrap_or(URGENT_BYTES_MIN));
+        let mut files = database.table_files();
         for (family, progress) in Family::ALL.into_iter().zip(&mut self.families) {
             let tables = Tables::take(&mut files, family);
-            let (bytes, each) = (tables.bytes(), tables.record_bytes());
-            let (flush_min, pass_min, pause_factor) = if is_urgent {
-                (URGENT_BYTES_MIN, URGENT_BYTES_MIN, 4)
-            } else {
-                (garbage_min, garbage_min.max(bytes / 4), 20)
-            };
-            let deletes = database.property(family, NUM_DELETES_ACTIVE_MEM_TABLE);
-            // Once flushed, dense tombstones make `RocksDB` compact their own range, however large the family is.
-            needs_flush |= deletes.saturating_mul(each).min(bytes) >= flush_min;
-            let cleared = &database.cleared_bytes[usize::from(family.tag())];
-            let garbage = (deletes + tables.tombstones())
-                .saturating_mul(each)
-                .saturating_add(cleared.load(Ordering::Relaxed));
-            let is_paused = progress
-                .wasted
-                .is_some_and(|(ended, took)| ended.elapsed() < took * pause_factor);
-            if garbage.min(bytes) >= pass_min
-                && progress.pass.is_none()
-                && !is_paused
-                && progress.has_room(database, &tables)
-            {
-                cleared.store(0, Ordering::Relaxed);
-                progress.pass = Some(Pass::default());
-            }
-        }
-        if needs_flush && database.has_free(FLUSH_BYTES) {
-            let families = Family::ALL.map(|family| database.family(family));
-            // A fault of the disk is reported when the next group meets it.
-            _ = database
-                .rocks()
-                .flush_cfs_opt(&families, &FlushOptions::default());
+            progress.begin_if_due(database, family, &tables, garbage_min);
         }
     }
 }
 
+/// Flushes the memtables if the deletions in one of them may hide `garbage_min` bytes. Only those that survive count.
+fn flush_deletions(database: &Database, garbage_min: u64) {
+    let mut files = database.table_files();
+    let is_due = Family::ALL.into_iter().any(|family| {
+        let tables = Tables::take(&mut files, family);
+        let deletes = database.property(family, NUM_DELETES_ACTIVE_MEM_TABLE);
+        tables.bytes_of(deletes) >= garbage_min
+    });
+    if is_due && database.has_free(FLUSH_BYTES) {
+        let families = Family::ALL.map(|family| database.family(family));
+        // A fault of the disk is reported when the next group meets it.
+        _ = database
+            .rocks()
+            .flush_cfs_opt(&families, &FlushOptions::default());
+    }
+}
+
 impl Progress {
+    /// Begins a pass if the new deletions may hide enough. `garbage_min` is `None` under disk pressure.
+    fn begin_if_due(
+        &mut self,
+        database: &Database,
+        family: Family,
+        tables: &Tables,
+        garbage_min: Option<u64>,
+    ) {
+        let cleared = &database.cleared_bytes[usize::from(family.tag())];
+        let trimmed = (family == Family::Log).then_some(&database.trimmed_entries);
+        let deletions = tables.tombstones() + trimmed.map_or(0, |it| it.load(Ordering::Relaxed));
+        let garbage = |deletions| {
+            let bytes = tables.bytes_of(deletions) + cleared.load(Ordering::Relaxed);
+            bytes.min(tables.bytes())
+        };
+        self.harmless_tombstones = self.harmless_tombstones.min(tables.tombstones());
+        let (is_due, pause_factor) = if let Some(garbage_min) = garbage_min {
+            let new = deletions - self.harmless_tombstones;
+            let is_much = garbage(new) >= garbage_min.max(tables.bytes() / 16);
+            (is_much || new >= TOMBSTONES_MIN, 50)
+        } else {
+            (garbage(deletions) >= URGENT_BYTES_MIN, 4)
+        };
+        let is_paused = self
+            .wasted
+            .is_some_and(|(ended, took)| ended.elapsed() < took * pause_factor);
+        if is_due && self.pass.is_none() && !is_paused && self.has_room(database, tables) {
+            for counter in trimmed.into_iter().chain([cleared]) {
+                counter.store(0, Ordering::Relaxed);
+            }
+            self.harmless_tombstones = tables.tombstones();
+            self.pass = Some(Pass {
+                garbage_min,
+                ..Pass::default()
+            });
+        }
+    }
+
     /// Whether the output of a step fits on the disk. Logs a lasting shortage once.
     fn has_room(&mut self, database: &Database, tables: &Tables) -> bool {
         let needed_bytes = tables.live_bytes().min(COMPACTION_BYTES_MAX) + FLUSH_BYTES;
@@ -164,7 +216,7 @@ impl Progress {
         false
     }
 
-    /// Compacts the next range, if a pass is in progress.
+    /// Visits the next range, if a pass is in progress.
     fn step(&mut self, database: &Database, family: Family) {
         let Some(mut pass) = self.pass.take() else {
             return;
@@ -175,12 +227,15 @@ impl Progress {
         }
         let (begun, start) = (Instant::now(), pass.cursor.take());
         pass.cursor = tables.step_end(start.as_deref());
-        let mut options = CompactOptions::default();
-        options.set_exclusive_manual_compaction(false);
-        let (handle, end) = (database.family(family), pass.cursor.as_deref());
-        database
-            .rocks()
-            .compact_range_cf_opt(handle, start, end, &options);
+        let (start, end) = (start.as_deref(), pass.cursor.as_deref());
+        let is_wasteful = |garbage_min| database.is_wasteful(family, start, end, garbage_min);
+        if pass.garbage_min.is_none_or(is_wasteful) {
+            let mut options = CompactOptions::default();
+            options.set_exclusive_manual_compaction(false);
+            database
+                .rocks()
+                .compact_range_cf_opt(database.family(family), start, end, &options);
+        }
         let left = Tables::take(&mut database.table_files(), family).bytes();
         pass.took += begun.elapsed();
         pass.freed_bytes += tables.bytes().saturating_sub(left);
@@ -211,7 +266,14 @@ impl Tables {
         }
         let entries: u64 = self.0.iter().map(|it| it.num_entries).sum();
         let live = entries.saturating_sub(2 * self.tombstones());
-        live.saturating_mul(self.record_bytes()).min(self.bytes())
+        self.bytes_of(live)
+    }
+
+    /// A high estimate of the size of so many of their records.
+    fn bytes_of(&self, records: u64) -> u64 {
+        records
+            .saturating_mul(self.record_bytes())
+            .min(self.bytes())
     }
 
     fn tombstones(&self) -> u64 {
@@ -232,7 +294,7 @@ impl Tables {
         let mut bytes = 0;
         for table in self.0.iter().filter(|it| it.end_key.as_deref() > start) {
             bytes += table.size as u64;
-            if bytes >= COMPACTION_BYTES_MAX {
+            if bytes >= STEP_BYTES {
                 return table.end_key.clone();
             }
         }
@@ -241,9 +303,21 @@ impl Tables {
 }
 
 impl Database {
-    /// Counts the records of a partition that is about to be deleted by range, which leaves only one tombstone.
+    /// Counts what an operation is about to delete by range, which leaves only one tombstone.
+    #[inline]
+    pub(crate) fn note_range_deletion(&self, operation: &Operation) {
+        if let Operation::BeginSnapshot { partition } | Operation::ClearPartition { partition } =
+            operation
+        {
+            self.note_cleared(*partition);
+        } else if let Operation::TrimLog { after, through, .. } = operation {
+            self.trimmed_entries
+                .fetch_add(through.saturating_sub(*after), Ordering::Relaxed);
+        }
+    }
+
     #[cold]
-    pub(crate) fn note_cleared(&self, partition: u16) {
+    fn note_cleared(&self, partition: u16) {
         let note = |family: Family, start: &[u8], end: &[u8]| {
             let sizes = self
                 .rocks()
@@ -260,82 +334,46 @@ impl Database {
         note(Family::Log, &start, &end);
     }
 
+    /// Whether at least `garbage_min` bytes and a quarter of a range's tables are garbage. Logs must be three quarters
+    /// garbage, because what is live in them will soon be trimmed too.
+    fn is_wasteful(
+        &self,
+        family: Family,
+        start: Option<&[u8]>,
+        end: Option<&[u8]>,
+        garbage_min: u64,
+    ) -> bool {
+        // No key begins with so many of these bytes.
+        let (start, end) = (start.unwrap_or(&[]), end.unwrap_or(&[u8::MAX; 64]));
+        let (rocks, handle) = (self.rocks(), self.family(family));
+        let sizes = rocks.get_approximate_sizes_cf(handle, &[Range::new(start, end)]);
+        let stored: u64 = sizes.iter().sum();
+        let quarters = if family == Family::Log { 3 } else { 1 };
+        let Some(mut live_max) = stored.checked_sub(garbage_min.max(stored / 4 * quarters)) else {
+            return false;
+        };
+        let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        options.set_iterate_upper_bound(end);
+        let mut records = rocks.raw_iterator_cf_opt(handle, options);
+        records.seek(start);
+        // A read error ends this early. The compaction then meets it too, and reports it.
+        while let Some((key, value)) = records.item() {
+            let bytes = (key.len() + value.len()) as u64 + RECORD_OVERHEAD_BYTES;
+            let Some(left) = live_max.checked_sub(bytes) else {
+                return false;
+            };
+            live_max = left;
+            records.next();
+        }
+        true
+    }
+
     fn table_files(&self) -> Vec<LiveFile> {
         self.rocks().live_files().unwrap_or_default()
     }
 
     fn has_free(&self, bytes: u64) -> bool {
         self.is_volatile || self.free_bytes().is_none_or(|free| free >= bytes)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use store_model::Sink;
-    use wire_message::Seed;
-
-    use super::*;
-    use crate::{Group, Options};
-
-    fn key(number: u64) -> [u8; 8] {
-        Number(number).in_partition(3).0.to_be_bytes()
-    }
-
-    /// The mebibytes that one round leaves of 24 records of that size, after `delete`.
-    fn left_after(
-        is_urgent: bool,
-        budget_bytes: u64,
-        delete: impl FnOnce(&Database, &mut Group<'_>),
-    ) -> u64 {
-        let folder = tempfile::tempdir().expect("the disk is writable");
-        let opened = Database::open(folder.path(), Options::default(), Seed(5));
-        let database = Arc::new(opened.expect("the folder is new").0);
-        let (mut group, value) = (database.group(), vec![7; 1 << 20]);
-        for number in 0..24 {
-            group.put(Family::Streams, &key(number), &value);
-        }
-        database.write_unsynced(&group).expect("there is room");
-        let flushed = database.rocks().flush_cf(database.family(Family::Streams));
-        flushed.expect("there is room");
-        group.clear();
-        delete(&database, &mut group);
-        // Among these, the tombstones are too sparse for `RocksDB` to act.
-        for number in 1_000..2_000 {
-            group.put(Family::Streams, &key(number), b"small");
-        }
-        database.write_unsynced(&group).expect("there is room");
-        let mut reclaimer = Reclaimer::new(Arc::clone(&database));
-        reclaimer.begin_passes(is_urgent, budget_bytes);
-        reclaimer.families[usize::from(Family::Streams.tag())].step(&database, Family::Streams);
-        database.tables_bytes() >> 20
-    }
-
-    #[test]
-    fn much_garbage_is_compacted_and_little_only_under_pressure() {
-        for (is_urgent, deleted, left) in [(false, 20, 4), (false, 2, 24), (true, 2, 22)] {
-            let found = left_after(is_urgent, 0, |_, group| {
-                (0..deleted).for_each(|number| group.delete(Family::Streams, &key(number)));
-            });
-            assert_eq!(found, left);
-        }
-    }
-
-    #[test]
-    fn a_small_budget_tolerates_less_garbage() {
-        for (budget_bytes, left) in [(32 << 20, 14), (1 << 30, 24), (0, 24)] {
-            let found = left_after(false, budget_bytes, |_, group| {
-                (0..10).for_each(|number| group.delete(Family::Streams, &key(number)));
-            });
-            assert_eq!(found, left, "with a budget of {budget_bytes}");
-        }
-    }
-
-    #[test]
-    fn a_cleared_partition_is_compacted() {
-        let left = left_after(false, 0, |database, group| {
-            database.note_cleared(3);
-            group.delete_range(Family::Streams, &key(0), &key(24));
-        });
-        assert_eq!(left, 0);
     }
 }

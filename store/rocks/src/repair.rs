@@ -21,6 +21,7 @@ use crate::data_dir::{
     IDENTITY, Item, STORE, copy_file, create_private, items, with_parent, with_path,
 };
 use crate::families::base_options;
+use crate::group::with_plain_deletes;
 use crate::import_source::copy::read_map_id;
 use crate::open::{RECORDS, lock_to_read};
 use crate::salvage::{DamagedBlocks, has_extension, is_manifest};
@@ -216,7 +217,9 @@ pub(crate) fn recover(
     // A batch names column families by number, and every store creates them in the same order.
     for log in wal::live_logs(records)? {
         log.batches(&mut |batch| {
-            let written = scratch.rocks().write(WriteBatch::from_data(batch));
+            let plain = with_plain_deletes(batch);
+            let batch = WriteBatch::from_data(plain.as_deref().unwrap_or(batch));
+            let written = scratch.rocks().write(batch);
             written.map_err(io::Error::other)
         })?;
     }
@@ -287,4 +290,41 @@ pub(crate) fn restore_meta(database: &Database) -> Result<bool, RepairError> {
     }
     database.write_synced(&group)?;
     Ok(seed.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use store_model::Refcount;
+    use wire_message::Seed;
+
+    use super::*;
+
+    #[test]
+    fn a_log_that_is_replayed_over_its_own_table_brings_back_no_entry() {
+        let folder = tempfile::tempdir().expect("the disk is writable");
+        let options = Options::default();
+        let opened = Database::open(&folder.path().join(STORE), options, Seed(5));
+        let (database, _) = opened.expect("the folder is new");
+        let (records, mut group) = (database.path().to_owned(), database.group());
+        group.put(Family::Queue, b"entry", b"");
+        database.write_unsynced(&group).expect("there is room");
+        let flushed = database.rocks().flush_cf(database.family(Family::Queue));
+        flushed.expect("there is room");
+        // The log has the put too, as an obsolete one does, and every other kind of record.
+        group.add(Family::Holders, b"body", Refcount(1));
+        group.delete(Family::Bodies, &[8; 200]);
+        group.delete_range(Family::Log, b"a", b"b");
+        group.single_delete(Family::Queue, b"entry");
+        database.write_unsynced(&group).expect("there is room");
+        drop(database);
+        let work = folder.path().join("work");
+        let scratch = recover(&records, &work, options, &mut Vec::new()).expect("it is sound");
+        let (rocks, queue) = (scratch.rocks(), scratch.family(Family::Queue));
+        // Two puts in different tables would leave one; a plain delete leaves a tombstone.
+        rocks.flush_cf(queue).expect("there is room");
+        let tables = rocks.live_files().expect("they are listed");
+        let of_queue = tables.iter().filter(|it| it.column_family_name == "queue");
+        assert_eq!(of_queue.map(|it| it.num_deletions).sum::<u64>(), 1);
+        assert_eq!(View::of(&scratch).value(Family::Queue, b"entry"), Ok(None));
+    }
 }

@@ -208,13 +208,14 @@ fn validate(block: &[u8]) -> Option<()> {
             (varint(&mut rest)?, varint(&mut rest)?, varint(&mut rest)?);
         key = [key.get(..shared)?, rest.split_off(..unshared)?].concat();
         rest.split_off(..value)?;
-        // A deletion, a value or a merge operand.
-        (key[key.len().checked_sub(KEY_SUFFIX_BYTES)?] <= 2).then_some(())?;
+        // A deletion, a value, a merge operand or a single delete.
+        matches!(key[key.len().checked_sub(KEY_SUFFIX_BYTES)?], 0..=2 | 7).then_some(())?;
     }
     restarts.is_empty().then_some(())
 }
 
-fn varint(bytes: &mut &[u8]) -> Option<usize> {
+/// Takes a variable-length integer of up to 32 bits.
+pub(crate) fn varint(bytes: &mut &[u8]) -> Option<usize> {
     let length = bytes.iter().take(5).position(|byte| *byte < 0x80)? + 1;
     let digits = bytes.split_off(..length)?.iter().rev();
     Some(digits.fold(0, |number, byte| number << 7 | usize::from(byte & 0x7f)))

@@ -237,11 +237,7 @@ impl<D: Disk> Writer<D> {
                                     let position = self.encoder.next_position();
                                     collected.appends.push((position, Append::clone(append)));
                                 }
-                                if let Operation::BeginSnapshot { partition }
-                                | Operation::ClearPartition { partition } = operation
-                                {
-                                    self.database.note_cleared(*partition);
-                                }
+                                self.database.note_range_deletion(operation);
                                 self.gc.note(operation);
                                 self.encoder.apply(operation, group);
                             }

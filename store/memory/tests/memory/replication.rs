@@ -291,6 +291,25 @@ fn a_trimmed_log_remembers_the_entry_before_its_first() {
 }
 
 #[test]
+fn a_long_trim_deletes_exactly_its_entries() {
+    let mut rig = Rig::new();
+    let operations = |index| [3, 4].map(|it| put_session(session(it, index))).into();
+    rig.write(
+        (1..=40)
+            .flat_map(|it| replicate(it, operations(it)))
+            .collect(),
+    );
+    rig.write(vec![trim_log(3, 0, 38)]);
+    for (partition, first, is_kept) in [(3, 1, false), (3, 38, false), (3, 39, true), (4, 1, true)]
+    {
+        let answer = rig.ask(read_log(partition, first, 41));
+        assert_eq!(matches!(answer, Answer::Log(_)), is_kept, "{first}");
+    }
+    let found = log_state(&mut rig);
+    assert_eq!((found.trimmed, found.applied), (38, 40));
+}
+
+#[test]
 fn a_snapshot_ignores_later_writes_and_replaces_only_its_partition() {
     let (mut leader, mut follower, partition) = (Rig::new(), Rig::new(), 3);
     let (sessions, payload) = ([session(3, 1), session(3, 2)], vec![7; CHUNK_BYTES_MAX]);

@@ -46,7 +46,9 @@ impl<S: Source> Reader<'_, S> {
     pub(super) fn delayed(&mut self, after: Option<DelayedKey>) -> Result<DelayedChunk, S::Error> {
         let after = after.map(|key| key_bytes(|out| key.write_to(out)));
         let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        self.messages(Family::Delayed, from, None)
+        let mut chunk = DelayedChunk::default();
+        self.messages(Family::Delayed, &[], from, &mut chunk)?;
+        Ok(chunk)
     }
 
     pub(super) fn outbox(
@@ -54,11 +56,20 @@ impl<S: Source> Reader<'_, S> {
         partition: u16,
         after: Option<DelayedKey>,
     ) -> Result<DelayedChunk, S::Error> {
-        let start = Number(0).in_partition(partition).0.to_be_bytes();
-        let end = Number::partition_end(partition).0.to_be_bytes();
+        let prefix_of = |number: Number| (number.0 >> 48) as u16;
+        let first = after.map_or(Number(0).in_partition(partition), |key| key.number);
         let after = after.map(|key| key_bytes(|out| key.write_outbox(out)));
-        let from = Bound::Excluded(after.as_deref().unwrap_or(&start));
-        self.messages(Family::Outbox, from, Some(&end))
+        let mut from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let mut chunk = DelayedChunk::default();
+        // A scan without a prefix would skip the tombstones of all later partitions.
+        for prefix in prefix_of(first)..=prefix_of(Number(u64::MAX).in_partition(partition)) {
+            self.messages(Family::Outbox, &prefix.to_be_bytes(), from, &mut chunk)?;
+            if chunk.after.is_some() {
+                break;
+            }
+            from = Bound::Unbounded;
+        }
+        Ok(chunk)
     }
 
     /// A page of a partition's producer IDs, each with its highest sequence number.
@@ -86,19 +97,21 @@ impl<S: Source> Reader<'_, S> {
         Ok(page)
     }
 
+    /// Adds the messages under `prefix` to `chunk`, until it is full.
     fn messages(
         &mut self,
         family: Family,
+        prefix: &[u8],
         from: Bound<&[u8]>,
-        end: Option<&[u8]>,
-    ) -> Result<DelayedChunk, S::Error> {
+        chunk: &mut DelayedChunk,
+    ) -> Result<(), S::Error> {
         let source = self.source;
-        let mut chunk = DelayedChunk::default();
-        let mut bytes = 0;
-        source.walk(family, &[], from, &mut |key, value| {
-            if end.is_some_and(|end| key >= end) {
-                return ControlFlow::Break(());
-            }
+        let mut bytes: usize = chunk
+            .messages
+            .iter()
+            .map(|it| it.message.cost_bytes())
+            .sum();
+        source.walk(family, prefix, from, &mut |key, value| {
             if chunk.messages.len() == CHUNK_ENTRIES_MAX || bytes >= CHUNK_BYTES_MAX {
                 chunk.after = chunk.messages.last().map(|one| one.key);
                 return ControlFlow::Break(());
@@ -112,8 +125,7 @@ impl<S: Source> Reader<'_, S> {
                 self.quarantine(family, key);
             }
             ControlFlow::Continue(())
-        })?;
-        Ok(chunk)
+        })
     }
 
     pub(super) fn sessions(

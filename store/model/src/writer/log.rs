@@ -1,11 +1,14 @@
 //! Writing, applying and trimming log entries, and installing snapshots.
 
-use super::{Sink, Writer};
+use super::{Sink, Writer, entry_key};
 use crate::limits::POOLED_BYTES_PER_RELEASE;
 use crate::log::Trimmed;
 use crate::log::writes::{Change, Writes};
 use crate::record::write_number;
 use crate::{Family, LogKey, Number, PooledBody, WriteLog};
+
+/// The fewest entries that are trimmed by one range deletion. Each of those slows down reads of the memtable.
+const RANGE_ENTRIES_MIN: u64 = 16;
 
 impl Writer {
     pub(super) fn write_log(&mut self, write: &WriteLog, sink: &mut impl Sink) {
@@ -35,14 +38,21 @@ impl Writer {
         data: &[u8],
         sink: &mut impl Sink,
     ) {
+        let next = Writes::parse(data).map_or(Number(0), |(next, _)| next);
+        self.recent_entries.begin_log_entry(partition, next);
         for (family, key, change) in Writes::of(data) {
             match change {
                 Change::Add(refcount) => {
                     self.releases += 1;
                     sink.add(family, key, refcount);
                 }
-                Change::Delete => sink.delete(family, key),
-                Change::Put(value) => sink.put(family, key, value),
+                Change::Delete => self.delete(family, key, sink),
+                Change::Put(value) => {
+                    if let Some(key) = entry_key(family, key) {
+                        self.recent_entries.put(key);
+                    }
+                    sink.put(family, key, value);
+                }
             }
         }
         self.applied.insert(partition, index);
@@ -57,8 +67,13 @@ impl Writer {
         sink: &mut impl Sink,
     ) {
         self.releases += u64::from(self.pool.is_used());
-        for index in after + 1..=through {
-            sink.delete(Family::Log, &LogKey { partition, index }.to_bytes());
+        let key = |index| LogKey { partition, index }.to_bytes();
+        if through.saturating_sub(after) >= RANGE_ENTRIES_MIN {
+            sink.delete_range(Family::Log, &key(after + 1), &key(through + 1));
+        } else {
+            for index in after + 1..=through {
+                sink.delete(Family::Log, &key(index));
+            }
         }
         self.put_trimmed(
             partition,
@@ -79,6 +94,7 @@ impl Writer {
         let [start, end] = [partition, partition + 1].map(u16::to_be_bytes);
         sink.delete_range(Family::Log, &start, &end);
         self.applied.remove(&partition);
+        self.recent_entries.clear_partition(partition);
         self.releases += u64::from(self.pool.is_used());
     }
 

@@ -35,7 +35,7 @@ impl Writer {
             self.remove(place, sink);
         }
         for (family, key) in others {
-            sink.delete(family, key);
+            self.delete(family, key, sink);
         }
         if purged == Purged::All {
             self.set_key(|key| BodyKey(session).write_to(key));
@@ -76,6 +76,9 @@ impl Writer {
     pub(super) fn enqueue(&mut self, enqueue: &Enqueue, sink: &mut impl Sink) {
         self.mark_used(enqueue.number);
         let number = enqueue.number;
+        if enqueue.entries.iter().any(is_local) {
+            self.recent_entries.begin_message(number);
+        }
         let message = enqueue.message.as_ref().as_ref();
         let body = Body::of(&message, self.clock);
         match &enqueue.entries[..] {
@@ -160,6 +163,9 @@ impl Writer {
         };
         entry.write(&self.key, &mut self.value);
         sink.put(Family::Queue, &self.key, &self.value);
+        if is_local(queued) {
+            self.recent_entries.put(key);
+        }
     }
 
     pub(super) fn remove(&mut self, place: EntryPlace, sink: &mut impl Sink) {
@@ -175,7 +181,11 @@ impl Writer {
             number,
         };
         self.set_key(|out| key.write_to(out));
-        sink.delete(Family::Queue, &self.key);
+        if self.recent_entries.take(key) {
+            sink.single_delete(Family::Queue, &self.key);
+        } else {
+            sink.delete(Family::Queue, &self.key);
+        }
         if !is_shared {
             return;
         }
@@ -197,6 +207,11 @@ impl Writer {
         sink.delete(Family::Bodies, &self.key);
         sink.delete(Family::Holders, &self.key);
     }
+}
+
+/// Whether the entry goes straight into the store, and not into a log entry.
+const fn is_local(queued: &Queued) -> bool {
+    queued.session.partition().is_none()
 }
 
 /// Each entry with its share of the body's size. Entries already in flight are short-lived, so only waiting ones are charged.

@@ -5,5 +5,6 @@ mod keys;
 mod kinds;
 mod records;
 mod replicated;
+mod single_deletes;
 mod strategies;
 mod writes;

@@ -72,7 +72,7 @@ fn queued(session: u64) -> Queued {
     }
 }
 
-fn enqueue(number: u64, sessions: impl IntoIterator<Item = u64>) -> Operation {
+pub(crate) fn enqueue(number: u64, sessions: impl IntoIterator<Item = u64>) -> Operation {
     Operation::Enqueue(Box::new(Enqueue {
         number: Number(number),
         message: message(&[7; 1000]),
@@ -81,7 +81,7 @@ fn enqueue(number: u64, sessions: impl IntoIterator<Item = u64>) -> Operation {
     }))
 }
 
-fn remove(number: u64, session: u64) -> Operation {
+pub(crate) fn remove(number: u64, session: u64) -> Operation {
     Operation::Remove(EntryPlace {
         session: Number(session),
         priority: 0,
