@@ -36,6 +36,10 @@ pub(crate) const FRAME_BYTES_MAX: usize = 1 << 31;
 /// Bytes of entries in one message; a single entry may be larger. Full: the rest goes into the next.
 pub(crate) const APPEND_BYTES_MAX: usize = 1 << 20;
 
+/// Bytes of applied entries that a node keeps while all replicas are in sync. Full: the oldest are trimmed. Much less
+/// would make trims frequent and small.
+pub(crate) const IN_SYNC_LOG_BYTES_MAX: u64 = 64 << 20;
+
 /// Entries in a segment, the unit in which a log is trimmed. Full: a new segment begins.
 pub(crate) const SEGMENT_ENTRIES_MAX: u64 = 256;
 

@@ -186,7 +186,7 @@ impl ReplicatedStore {
     /// Follows a newer map. Writes to partitions that it takes away count as durable from here on, so nothing must wait for them.
     pub fn set_map(&mut self, map: Arc<PartitionMap>, now: Instant, channels: &mut Channels) {
         self.open_logs(map.partition_count());
-        self.divide_log_limit(map.partition_count());
+        self.divide_log_limit(&map);
         for (id, partition) in map.partitions() {
             if let Some(slot) = self.slots.get_mut(&id) {
                 slot.tail.keep_epoch(partition.leader.map(|it| it.epoch));

@@ -202,7 +202,8 @@ impl ReplicatedStore {
                 .clone();
         }
         let stored = state.applied - state.trimmed;
-        let retention = Retention::new(self.log_limit.of_partition(), stored, state.entry_bytes);
+        let bytes_max = self.log_limit.of_partition(id, self.map());
+        let retention = Retention::new(bytes_max, stored, state.entry_bytes);
         let applied = LogIndex(state.applied);
         let tail = Tail::new(id, applied, state.unapplied, retention);
         let start = |(epoch, index)| LogId {

@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 
-use crate::limits::{SEGMENT_ENTRIES_MAX, TRIM_ENTRIES_MAX};
+use crate::limits::{IN_SYNC_LOG_BYTES_MAX, SEGMENT_ENTRIES_MAX, TRIM_ENTRIES_MAX};
+use crate::map::{PartitionId, PartitionMap};
 use crate::settings::ReplicationSettings;
 
 /// The key, checksum and epoch of a stored entry.
@@ -13,7 +14,8 @@ const SEGMENTS: u64 = 16;
 
 /// How much applied log a node keeps: the configured size, but at most a quarter of the unused disk budget.
 ///
-/// All in-sync replicas have the applied entries. Any other follower gets a snapshot if it lacks trimmed ones.
+/// All in-sync replicas have the applied entries, so a log is long only while its partition has another replica. That one
+/// gets a snapshot if it lacks trimmed entries.
 #[derive(Debug)]
 pub(super) struct LogLimit {
     configured_bytes: u64,
@@ -30,8 +32,14 @@ impl LogLimit {
         }
     }
 
-    pub(super) fn of_partition(&self) -> u64 {
-        self.configured_bytes.min(self.room_bytes / 4) / u64::from(self.partitions)
+    /// A partition's share. Until there is a map, any replica may be absent.
+    pub(super) fn of_partition(&self, id: PartitionId, map: Option<&PartitionMap>) -> u64 {
+        let mut bytes = self.configured_bytes.min(self.room_bytes / 4);
+        let partition = map.and_then(|map| map.partition(id));
+        if partition.is_some_and(|it| it.replicas.is_subset(&it.isr)) {
+            bytes = bytes.min(IN_SYNC_LOG_BYTES_MAX);
+        }
+        bytes / u64::from(self.partitions)
     }
 }
 
@@ -44,18 +52,22 @@ pub(super) struct Retention {
 }
 
 impl super::ReplicatedStore {
-    /// Adapts the logs to the number of partitions.
-    pub(super) fn divide_log_limit(&mut self, partitions: u16) {
-        if core::mem::replace(&mut self.log_limit.partitions, partitions) != partitions {
-            self.limit_logs(self.log_limit.room_bytes);
-        }
+    /// Adapts the logs to a new map, before its replicas apply anything under it.
+    pub(super) fn divide_log_limit(&mut self, map: &PartitionMap) {
+        self.log_limit.partitions = map.partition_count();
+        self.apply_log_limit(Some(map));
     }
 
     /// Adapts the logs to the unused disk budget. The next timeout trims them.
     pub(super) fn limit_logs(&mut self, room_bytes: u64) {
         self.log_limit.room_bytes = room_bytes;
+        self.apply_log_limit(self.map.clone().as_deref());
+    }
+
+    fn apply_log_limit(&mut self, map: Option<&PartitionMap>) {
         for (id, slot) in &mut self.slots {
-            slot.tail.limit_applied(self.log_limit.of_partition());
+            slot.tail
+                .limit_applied(self.log_limit.of_partition(*id, map));
             if slot.tail.is_trim_due() {
                 self.active.insert(*id, slot);
             }
@@ -127,7 +139,40 @@ impl Retention {
 
 #[cfg(test)]
 mod tests {
+    use cluster_link::NodeId;
+
     use super::*;
+    use crate::{Command, Incarnation, Member, Registration, Version};
+
+    #[test]
+    fn a_log_is_long_only_while_a_replica_is_out_of_sync() {
+        let founders = [1, 2, 3].map(|number| Registration {
+            member: Member {
+                node: NodeId([number; 16]),
+                incarnation: Incarnation(1),
+            },
+            rack: String::new(),
+            weight: 1,
+            lost_data: false,
+            min_version: Version(0),
+            shards: None,
+        });
+        let limit = LogLimit {
+            configured_bytes: 1 << 30,
+            room_bytes: u64::MAX,
+            partitions: 4,
+        };
+        let mebibytes = |map: Option<&PartitionMap>| limit.of_partition(PartitionId(0), map) >> 20;
+        let mut map = PartitionMap::new(4, 3, founders.clone()).unwrap();
+        assert_eq!((mebibytes(None), mebibytes(Some(&map))), (256, 16));
+        let [mut absent, ..] = founders;
+        map.apply(Command::MarkFailed(absent.member)).unwrap();
+        assert_eq!(mebibytes(Some(&map)), 256);
+        // It has restarted, and has yet to catch up.
+        absent.member.incarnation = Incarnation(2);
+        map.apply(Command::Register(absent)).unwrap();
+        assert_eq!(mebibytes(Some(&map)), 256);
+    }
 
     #[test]
     fn recovered_entries_count_and_needed_ones_stay() {
