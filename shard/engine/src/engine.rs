@@ -60,6 +60,8 @@ pub struct Engine {
     broadcasts: Broadcasts,
     /// Whether a broadcast, a mass disconnect or the shutdown continues in the next turn.
     has_long_work: bool,
+    /// Whether an entry point is called within another one, for a connection that another node proxies.
+    is_nested_call: bool,
     retained: RetainedStore,
     subscribing: Subscribing,
     internal: InternalPublishes,
@@ -103,6 +105,7 @@ impl Engine {
             budget: MatchBudget::default(),
             broadcasts: Broadcasts::default(),
             has_long_work: false,
+            is_nested_call: false,
             retained: RetainedStore::new(&settings.retained),
             subscribing: Subscribing::new(),
             internal: InternalPublishes::new(),
@@ -299,7 +302,7 @@ impl Engine {
             self.shed(key, Shedding::SlowConsumer, now, out);
         }
         // The outer call traces all of `out`.
-        if self.tracer.is_some() && !self.cluster.is_driven_by_proxy() {
+        if self.tracer.is_some() && !self.is_nested_call {
             self.trace_handler().sent(now, out);
         }
     }

@@ -13,3 +13,9 @@ pub(crate) use self::receivers::Receivers;
 pub(crate) use self::requests::{PinnedRoute, Request, Resolving, ResolvingKey, RouteWaiter};
 pub(crate) use self::rings::Rings;
 pub(crate) use self::router::Router;
+
+/// Whether a group is reserved for the placeholders of suspended partitions. No client joins it, and no message is sent to it.
+#[inline]
+pub(crate) fn is_placeholder(group: &str) -> bool {
+    group.starts_with(shard_topics::PLACEHOLDER_PREFIX)
+}

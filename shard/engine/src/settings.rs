@@ -177,6 +177,13 @@ pub struct ShardInfo {
     pub rng_seed: u64,
 }
 
+impl ShardInfo {
+    /// Whether a shard ID in a route addresses another node.
+    pub(crate) const fn is_node(&self, shard: ShardId) -> bool {
+        shard.index() >= self.shards
+    }
+}
+
 /// Which latency makes a subscriber slow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SlowKind {

@@ -11,6 +11,7 @@ use wire_message::{Instant, Message, MessageRef};
 use wire_mqtt::{PacketId, ReasonCode};
 
 use super::Engine;
+use super::cluster::ShardEvent;
 use crate::access::{Grant, Granted, Permission};
 use crate::clients::{Authorized, Wait};
 use crate::interface::{AclTrigger, ControlInput, ControlOutput, ControlRequestId, Outputs};
@@ -81,7 +82,9 @@ impl Engine {
                 };
                 self.event_handler().publish(Arc::new(message.to_message()));
             }
-            ControlInput::Release(releases) => self.action_buffers().release_entries(releases),
+            ControlInput::Release(releases) => {
+                self.shard_event(ShardEvent::Released(releases), now, out);
+            }
             ControlInput::RuleEffects(id, effects) => {
                 self.apply_effects(id, effects, now, out);
             }
@@ -169,6 +172,14 @@ impl Engine {
         let congestion = self.clients.diagnostics.congestion();
         let is_behind = |key| self.clients.exceeds_high_watermark(key);
         congestion.count(threshold, self.clients.now, is_behind)
+    }
+
+    /// The number of connections whose sockets are on this shard.
+    pub(super) fn accepted_connections(&self) -> u64 {
+        self.clients
+            .connections
+            .len()
+            .saturating_sub(self.cluster.tunnel_count()) as u64
     }
 
     /// The current values of this shard's gauges.

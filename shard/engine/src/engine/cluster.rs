@@ -7,6 +7,7 @@
 //!
 //! | Module | Subject |
 //! | --- | --- |
+//! | `interface` | **all that the rest of the engine calls**; start here |
 //! | `members`, `rpc` | membership, RPCs between shards |
 //! | `link` | frames to and from a node |
 //! | `interest` | which filters each node subscribes to |
@@ -20,6 +21,7 @@
 mod barrier;
 mod evacuation;
 mod interest;
+mod interface;
 mod link;
 mod members;
 mod replicated;
@@ -33,7 +35,7 @@ use std::sync::Arc;
 
 use cluster_link::{Peer, PeerSet};
 use shard_topics::node_shard;
-use wire_message::{Instant, Message, Qos, ShardId, ShardSet, TopicFilter, TopicName};
+use wire_message::{Instant, Message, ShardId, TopicFilter};
 
 use self::barrier::{BarrierContext, Barriers};
 use self::evacuation::Evacuator;
@@ -41,25 +43,20 @@ use self::interest::InterestScans;
 use self::link::InboundLinks;
 use self::members::Members;
 use self::replicated::Replicated;
-use self::retained::{Availability, Replicas, Replicator};
+use self::retained::{Replicas, Replicator};
 use self::rpc::RpcSender;
 use self::ticker::{TICK, Ticker};
 use super::Engine;
 use crate::clients::TimerId;
-use crate::interface::{Input, Outputs, RingMessage};
-use crate::key::{ConnectionKey, SessionKey};
+use crate::interface::{Input, NotRetained, Outputs, RingMessage};
 use crate::metrics::Discard;
-use crate::persistence::{DurableWaiter, Watermarks};
 use crate::settings::ShardInfo;
 
-pub(crate) use self::barrier::AfterBarrier;
+pub(crate) use self::interface::{RetainedEvent, SessionEvent, ShardEvent, TransportEvent};
 pub use self::link::{Origin, OutboundLink, Placed};
 pub use self::members::{MemberInfo, MemberSet};
-pub(crate) use self::replicated::OutboxRecord;
-pub(crate) use self::replicated::PROXY_OPEN_GRACE;
 #[cfg(any(test, feature = "fuzzing"))]
 pub use self::replicated::fuzz;
-pub(crate) use self::replicated::is_placeholder;
 
 /// The cluster state of a shard.
 #[derive(Debug)]
@@ -70,7 +67,7 @@ pub(crate) struct Cluster {
     scans: InterestScans,
     barriers: Barriers,
     ticker: Ticker,
-    pub(super) inbound_links: InboundLinks,
+    inbound_links: InboundLinks,
     /// Present while this node is being evacuated.
     evacuation: Option<Box<Evacuator>>,
     /// Nodes that this shard cannot reach. They exert no backpressure.
@@ -78,7 +75,7 @@ pub(crate) struct Cluster {
     /// `None` on a standalone broker.
     replicas: Option<Box<Replicas>>,
     /// `None` on a standalone broker.
-    pub(crate) replicated: Option<Box<Replicated>>,
+    replicated: Option<Box<Replicated>>,
 }
 
 impl Cluster {
@@ -96,34 +93,6 @@ impl Cluster {
             replicated: None,
         }
     }
-
-    /// Whether this shard has joined a cluster, or is joining one.
-    pub(super) const fn is_joined(&self) -> bool {
-        self.members.is_joined() || self.members.is_joining()
-    }
-
-    /// Barriers that this shard has begun or answered.
-    pub(super) const fn barriers_passed(&self) -> u64 {
-        self.barriers.passed()
-    }
-
-    /// Nodes that are up and reachable from this shard.
-    pub(super) fn reached_nodes(&self) -> PeerSet {
-        let away = self.away;
-        self.members.up().without(away)
-    }
-
-    /// Whether a topic has a replica, be it a tombstone or a message that was refused here.
-    pub(crate) fn has_replica(&self, topic: &TopicName) -> bool {
-        let replicas = self.replicas.as_deref();
-        replicas.is_some_and(|replicas| replicas.contains(topic.as_ref()))
-    }
-
-    /// Retained messages received after this time were written while this node was down, or since.
-    /// `None` without a cluster.
-    pub(crate) fn replicas_restored_until(&self) -> Option<Instant> {
-        Some(self.replicas.as_deref()?.restored_until())
-    }
 }
 
 impl Engine {
@@ -138,25 +107,6 @@ impl Engine {
         let node = self.node_shard(peer);
         self.rings.add_node(node);
         self.clients.store.waiters_mut().add_node(node);
-    }
-
-    /// Whether a shard ID addresses another node.
-    pub(super) const fn is_node(&self, shard: ShardId) -> bool {
-        shard.index() >= self.info.shards
-    }
-
-    /// Removes nodes with a full ring from the targets of a QoS 0 message, so that they do not
-    /// block the publisher.
-    pub(super) fn skip_slow_nodes(&mut self, targets: &mut ShardSet) {
-        if self.cluster.members.has_no_peers() {
-            return;
-        }
-        for shard in targets.iter() {
-            if self.is_node(shard) && !self.rings.has_room(shard) {
-                targets.remove(shard);
-                self.clients.counters.messages_nodes_dropped += 1;
-            }
-        }
     }
 
     /// Holds back clients until [`Self::set_members`] is called, because their publishes would not
@@ -200,13 +150,13 @@ impl Engine {
     }
 
     /// Advances incremental work and retries unanswered requests. [`Self::has_tick_work`] must know all such work.
-    pub(crate) fn tick_cluster(&mut self, now: Instant, out: &mut Outputs) {
+    fn tick_cluster(&mut self, now: Instant, out: &mut Outputs) {
         self.cluster.inbound_links.release_lazy_acks();
         self.tick_replication(now, out);
         self.replicate(now, |it| it.tick(out));
         self.tick_barriers(now, out);
         self.tick_evacuation(now, out);
-        let is_warming_up = self.is_warming_up(now);
+        let is_warming_up = self.cluster.is_warming_up(now);
         if !is_warming_up && self.cluster.members.resume() {
             self.unblock_internal();
         }
@@ -228,7 +178,7 @@ impl Engine {
             || !cluster.barriers.is_idle()
             || cluster.barriers.has_next()
             || cluster.evacuation.is_some()
-            || self.is_warming_up(now)
+            || self.cluster.is_warming_up(now)
     }
 
     #[cold]
@@ -237,13 +187,6 @@ impl Engine {
         if let Some(at) = self.cluster.ticker.end_turn(has_work, now) {
             self.clients.schedule(at, TimerId::Cluster);
         }
-    }
-
-    /// Whether this node has just started and lacks the interest of live nodes. Client and internal
-    /// publishes wait meanwhile, because they would not be routed there.
-    pub(crate) fn is_warming_up(&self, now: Instant) -> bool {
-        let has_interest = self.cluster.interest_requests.is_empty();
-        self.cluster.members.is_warming_up(has_interest, now)
     }
 
     /// Queues or drops an entry for a node.
@@ -299,7 +242,7 @@ impl Engine {
     }
 
     /// Runs one step of retained message replication. Without a cluster it returns the default.
-    pub(crate) fn replicate<T: Default>(
+    fn replicate<T: Default>(
         &mut self,
         now: Instant,
         step: impl FnOnce(&mut Replicator<'_>) -> T,
@@ -321,48 +264,39 @@ impl Engine {
         })
     }
 
-    /// Replicates the write of a client or an operator. An empty payload removes the message.
-    pub(crate) fn write_replica(&mut self, message: &Arc<Message>, now: Instant) {
-        self.replicate(now, |it| it.write(message));
-        self.cluster
-            .copy_retained(message, self.clients.store.journal());
-    }
-
-    /// Whether this shard has its retained messages that match a filter. If not, starts fetching them, and the caller must retry.
-    pub(crate) fn has_retained_for(
+    /// A client may have reconnected to another node while this one was down. Its old will must not
+    /// replace what it has retained since.
+    fn check_recovered_will(
         &mut self,
-        filter: &TopicFilter,
+        will: &Message,
         now: Instant,
         out: &mut Outputs,
-    ) -> bool {
-        let availability = self.replicate(now, |it| it.fetch(filter, out));
-        availability == Availability::Local
-    }
-
-    /// Whether a retained PUBLISH must be parked before it enters the outbox: a later leader would acknowledge its repetition
-    /// without retaining it.
-    #[inline]
-    pub(crate) fn awaits_retained_copy(
-        &mut self,
-        (key, session): (ConnectionKey, SessionKey),
-        qos: Qos,
-        retained: &Watermarks,
-    ) -> bool {
-        if self.cluster.is_replicated()
-            && qos == Qos::ExactlyOnce
-            && self.clients.stored(session).is_some()
-            && self.clients.is_strict(key)
-            && let Some(unmet) = self.clients.store.unmet(retained)
+    ) -> Result<(), NotRetained> {
+        let Some(restored_until) = self
+            .cluster
+            .replicas
+            .as_deref()
+            .map(Replicas::restored_until)
+        else {
+            return Ok(());
+        };
+        if let Ok(filter) = TopicFilter::try_from(will.topic().as_str())
+            && !self.has_retained_for(&filter, now, out)
         {
-            self.clients.store.journal_mut().request_sync();
-            self.clients.store.register(unmet, DurableWaiter::Parked);
-            return true;
+            return Err(NotRetained::Fetching);
         }
-        false
+        match self.retained.messages.get(will.topic(), now) {
+            Some(last)
+                if last.publisher() == will.publisher() && last.received_at() > restored_until =>
+            {
+                Err(NotRetained::Superseded)
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Restarts anti-entropy with a node that has reconnected or restarted, since requests may be lost.
-    pub(crate) fn restart_replica_repair(&mut self, with: Peer) {
+    fn restart_replica_repair(&mut self, with: Peer) {
         self.replicate(self.clients.now, |it| it.cancel_repair(with));
         self.compare_replicas(Some(with));
     }

@@ -134,9 +134,7 @@ impl Engine {
         if self.clients.park_before_takeover(key, client.as_str(), now) {
             return Some(Step::Parked);
         }
-        if self.cluster.is_replicated()
-            && let Some(step) = self.acquire_client_id(key, client, out)
-        {
+        if let Some(step) = self.acquire_in_cluster(key, client, out) {
             return Some(step);
         }
         // Without a grant, it has no tenant.

@@ -6,11 +6,22 @@ use super::authorize::{AclHandler, PurgeHandler, RecheckHandler};
 use super::connect::{AuthHandler, ResumeHandler, WillHandler};
 use super::events::EventHandler;
 use super::publish::{
-    BacklogHandler, BackpressureHandler, BroadcastHandler, DelayedHandler, RetainHandler,
+    BacklogHandler, BackpressureHandler, BroadcastHandler, DelayedHandler, OutboxWriter,
+    RetainHandler,
 };
 use super::subscribe::{InterestHandler, RecordHandler, ReplayHandler};
 
 impl Engine {
+    #[inline]
+    pub(super) const fn outbox_writer(&mut self) -> OutboxWriter<'_> {
+        OutboxWriter {
+            cluster: &mut self.cluster,
+            clients: &mut self.clients,
+            internal: &mut self.internal,
+            info: &self.info,
+        }
+    }
+
     #[inline]
     pub(super) const fn query_handler(&self) -> QueryHandler<'_> {
         QueryHandler {

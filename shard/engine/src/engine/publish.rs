@@ -15,6 +15,7 @@ mod group_backlog;
 mod internal;
 mod job;
 mod lookahead;
+mod outbox;
 mod pages;
 mod redispatch;
 mod retain_or_delay;
@@ -43,7 +44,8 @@ pub(crate) use self::broadcast::{BroadcastHandler, Broadcasts};
 pub(crate) use self::delayed::{DelayError, Delayed, DelayedHandler};
 pub(crate) use self::group_backlog::{BacklogHandler, GroupBacklog};
 pub(crate) use self::internal::{InternalPublishes, RetainHandler};
-pub(crate) use self::route::{DeliveryMode, LocalScope, RoutePlan, Routed, Scope};
+pub(crate) use self::outbox::{OutboxRecord, OutboxWriter};
+pub(crate) use self::route::{DeliveryMode, RoutePlan, Routed, Scope};
 
 /// Why a PUBLISH is rejected.
 enum Fault {
@@ -67,7 +69,7 @@ impl Engine {
             return Step::Gone;
         };
         if self.clients.cluster.is_holding_input()
-            && let Some(step) = self.hold_after_pause(key, publish.retain, now)
+            && let Some(step) = self.park_after_pause(key, publish.retain, now)
         {
             return step;
         }

@@ -1,5 +1,6 @@
 //! Framing, decoding and dispatching the packets of a connection.
 
+use cluster_link::FeatureLevel;
 use wire_message::Instant;
 use wire_mqtt::{
     DecodeError, Frame, Packet, PacketType, Publish, ReasonCode, Side, Version, frame,
@@ -153,8 +154,8 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<usize, Next> {
-        if !connected && self.cluster.is_proxied(key) {
-            return self.forward_packets(key, rest, now, out);
+        if !connected && let Some(forwarded) = self.forward_input(key, rest, now, out) {
+            return forwarded;
         }
         // Close on the first byte of another protocol, without waiting for a whole packet.
         let is_expected = |first: &u8| self.is_expected(key, *first);
@@ -260,7 +261,7 @@ impl Engine {
             match decoded {
                 Ok(ref packet) if connected => self.connected_packet(key, packet, now, out),
                 Ok(ref packet) => match self.first_packet(key, packet, bytes, now, out) {
-                    Step::Parked => self.send_proxy_open(key, bytes, now, out),
+                    Step::Parked => self.first_packet_parked(key, bytes, now, out),
                     step @ (Step::Done | Step::Gone | Step::Last) => step,
                 },
                 Err(error) => self.handle_malformed(key, bytes, error, now, out),
@@ -275,7 +276,8 @@ impl Engine {
     /// Whether a malformed packet is decoded again with [`Packet::decode_lenient`].
     #[cold]
     pub(super) fn is_lenient(&self) -> bool {
-        self.clients.settings.emqx_compatibility && self.cluster.has_lenient_packets()
+        self.clients.settings.emqx_compatibility
+            && self.cluster.supports(FeatureLevel::LENIENT_PACKETS)
     }
 
     /// Finds a client's packet at the start of `bytes`.

@@ -4,7 +4,7 @@ use shard_topics::TopicKey;
 use wire_message::{Instant, ShardId};
 
 use super::Engine;
-use super::cluster::AfterBarrier;
+use super::cluster::ShardEvent;
 use super::publish::DeliveryMode;
 use crate::interface::{
     Outputs, Publish, PublishBatch, Recipients, RingMessage, RingReply, simple_message,
@@ -71,7 +71,14 @@ impl Engine {
             RingMessage::ExclusiveRelease(filter, session) => {
                 self.interest_handler().release(&filter, from, session);
             }
-            RingMessage::Barrier(id) => self.barrier(AfterBarrier::Reply(from, id), now, out),
+            RingMessage::Barrier(_)
+            | RingMessage::NodeInterest(_)
+            | RingMessage::NodeReconnected(_)
+            | RingMessage::Rpc(_)
+            | RingMessage::StoredBarrier(_)
+            | RingMessage::StoredBarrierPassed(_) => {
+                self.shard_event(ShardEvent::Ring(from, entry), now, out);
+            }
             RingMessage::InterestAdd(id, interested) => {
                 self.interest_handler().add_interest(&interested, from);
                 Self::answer(from, RingReply::Applied(id), out);
@@ -79,9 +86,6 @@ impl Engine {
             RingMessage::InterestRemove(interested) => {
                 self.interest_handler().remove_interest(&interested, from);
             }
-            RingMessage::Rpc(envelope) => self.handle_rpc(envelope.address, envelope.rpc, now, out),
-            RingMessage::NodeReconnected(peer) => self.restart_replica_repair(peer),
-            RingMessage::NodeInterest(update) => self.handle_interest(*update, out),
             RingMessage::Presence(interested) => {
                 self.interest_handler().change_presence(&interested, from);
             }
@@ -108,8 +112,6 @@ impl Engine {
                 query.answer(self.router.interest());
                 Self::answer(from, RingReply::Route(id, query), out);
             }
-            RingMessage::StoredBarrier(id) => self.cluster.begin_stored_barrier(from, id),
-            RingMessage::StoredBarrierPassed(id) => self.end_stored_barrier(id, now, out),
             RingMessage::Stream(rpc) => self.route_stream_rpc(None, *rpc, out),
             RingMessage::StoreBehind(is_behind) => self.handle_store_lag(from, is_behind, out),
         }

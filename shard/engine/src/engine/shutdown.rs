@@ -12,6 +12,7 @@ use wire_mqtt::ReasonCode;
 
 use self::stopping::Phase;
 use super::Engine;
+use super::cluster::SessionEvent;
 use crate::clients::TimerId;
 use crate::interface::{ControlOutput, Next, Outputs, Received};
 use crate::key::{ConnectionKey, SessionKey};
@@ -123,8 +124,7 @@ impl Engine {
             Phase::Disconnecting(index) => Some(self.disconnect_from(index, now, out)),
             Phase::Draining(deadline) => self.disconnect_drained(deadline, now, out),
             Phase::Confirming => {
-                let state = self.cluster.replicated.as_ref();
-                let unmet = state.and_then(|it| self.clients.store.unmet(&it.unconfirmed(false)));
+                let unmet = self.clients.store.unmet(&self.cluster.unconfirmed(false));
                 let is_late = self.stopping.time_without_progress(now) >= CONFIRMING_MAX;
                 (unmet.is_none() || is_late).then_some(Phase::Over)
             }
@@ -178,7 +178,7 @@ impl Engine {
                 continue;
             }
             if self.clients.connection_of(key).is_some() {
-                self.replicated_wills().begin_grace(key);
+                self.session_event(key, SessionEvent::Stopping);
             }
             if !self.keeps_will(key) {
                 self.publish_will(key, now);
@@ -254,9 +254,9 @@ impl Engine {
             }
             // [v5 4.13.2-1].
             self.disconnect(key, ReasonCode::ServerShuttingDown, now, out);
-        } else if self.cluster.is_proxied(key) {
-            self.end_proxied(key, ReasonCode::ServerShuttingDown, now, out);
-        } else if self.clients.connections.contains(key) {
+        } else if !self.disconnect_proxied(key, ReasonCode::ServerShuttingDown, now, out)
+            && self.clients.connections.contains(key)
+        {
             self.close(key, now, out);
         }
     }

@@ -8,6 +8,7 @@ mod readers;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cluster_link::FeatureLevel;
 use shard_replication::{Endpoint, MalformedFrame, PartitionId};
 use store_model::{StreamPosition, stream_client};
 use wire_message::{Instant, ShardId};
@@ -104,7 +105,7 @@ impl Engine {
                 self.route_stream_rpc(None, rpc, out);
             }
         }
-        if self.cluster.has_stream_metadata() {
+        if self.cluster.supports(FeatureLevel::STREAM_METADATA) {
             for (name, requester, body) in self.clients.streams.readers.report_offline(now) {
                 let rpc = StreamRpc {
                     name,
@@ -133,14 +134,16 @@ impl Engine {
     ) -> Option<AdminReply> {
         let streams = &mut self.clients.streams;
         let is_known = if matches!(query, StreamQuery::Command(_)) {
-            self.info.store.is_some() && self.cluster.has_stream_metadata()
+            self.info.store.is_some() && self.cluster.supports(FeatureLevel::STREAM_METADATA)
         } else {
             streams.catalog.find(&name).is_some()
         };
         if !is_known {
             return Some(AdminReply::Stream(Box::new(StreamReply::Unknown)));
         }
-        if dead_letter_owner(&name).is_some() && !self.cluster.has_dead_letter_queues() {
+        if dead_letter_owner(&name).is_some()
+            && !self.cluster.supports(FeatureLevel::DEAD_LETTER_QUEUES)
+        {
             return Some(AdminReply::Stream(Box::new(StreamReply::Unknown)));
         }
         if streams.queries.len() >= QUERIES_MAX {
@@ -248,19 +251,14 @@ impl Engine {
             }
             self.wake_streams();
         } else {
-            self.cluster.send_stream_frame(None, &rpc, &self.info);
+            self.send_to_node(None, &rpc);
         }
     }
 
     /// The shard of a stream on this node, and its partition in a cluster.
     pub(crate) fn stream_home(&self, name: &str) -> (ShardId, Option<PartitionId>) {
         let (client, info) = (stream_client(name), &self.info);
-        match self
-            .cluster
-            .replicated
-            .as_ref()
-            .map(|it| it.partition_of(client.as_str()))
-        {
+        match self.cluster.partition_of(client.as_str()) {
             Some(partition) => (partition.shard(info.shards), Some(partition)),
             None => (
                 self.clients
@@ -276,8 +274,8 @@ impl Engine {
     pub(crate) fn leads_stream(&self, name: &str) -> bool {
         let (shard, partition) = self.stream_home(name);
         // Level 1 only: its nodes would take a dead-letter queue for an undeclared stream.
-        let is_supported =
-            dead_letter_owner(name).is_none() || self.cluster.has_dead_letter_queues();
+        let is_supported = dead_letter_owner(name).is_none()
+            || self.cluster.supports(FeatureLevel::DEAD_LETTER_QUEUES);
         is_supported
             && shard == self.info.shard
             && self.cluster.serves_partition(partition.map(|it| it.0))

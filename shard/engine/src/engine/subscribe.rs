@@ -22,13 +22,13 @@ use wire_mqtt::{FilterRequest, PacketId, ReasonCode, Subscribe, Version};
 
 use self::options::{start_property, subscription_options, wait_property};
 use super::Engine;
-use super::cluster::is_placeholder;
 use super::receive::Step;
 use crate::clients::{Authorization, TimerId, Wait, is_within_limits, limit};
 use crate::interface::{Cause, ControlRequestId, CopyOutcome, Outputs, RingMessage};
 use crate::key::{ConnectionKey, OfSubscribe, SessionKey, SubscribeKey};
 use crate::limits::FILTERS_PER_TURN_MAX;
 use crate::routing::Request;
+use crate::routing::is_placeholder;
 use crate::settings::RewriteAction;
 use crate::streams::is_stream_group;
 

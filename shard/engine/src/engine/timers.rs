@@ -8,7 +8,7 @@ use wire_message::Instant;
 use wire_mqtt::{AckKind, PacketId, ReasonCode, Version};
 
 use super::Engine;
-use super::cluster::PROXY_OPEN_GRACE;
+use super::cluster::{ShardEvent, TransportEvent};
 use super::connect::Detach;
 use crate::clients::{Clients, Connection, TimerId, UNARMED, Wait, expiry_reason, limit};
 use crate::interface::{DeniedAction, DenyReason, LinkProgress, MemoryPressure, Outputs};
@@ -33,13 +33,11 @@ impl Engine {
         if self.has_long_work {
             self.continue_long_work(now, out);
         }
-        if self.interest_scan_due().is_some_and(|due| due <= now) {
-            self.scan_interest(out);
-        }
+        self.shard_event(ShardEvent::TurnBegins, now, out);
         let mut budget = TIMERS_PER_TURN_MAX;
         while let Some(timer) = self.clients.poll_timer(now, &mut budget) {
             match timer {
-                TimerId::Cluster => self.tick_cluster(now, out),
+                TimerId::Cluster => self.shard_event(ShardEvent::Tick, now, out),
                 TimerId::Connection(key) => self.connection_timer(key, links, now, out),
                 TimerId::Denials => self.clients.report_suppressed(out),
                 TimerId::Delayed => self.publish_delayed(now),
@@ -64,7 +62,7 @@ impl Engine {
     #[cold]
     fn continue_long_work(&mut self, now: Instant, out: &mut Outputs) {
         self.has_long_work = self.broadcast_handler().advance(out);
-        self.end_lost_streams(now, out);
+        self.shard_event(ShardEvent::LongWork, now, out);
         if self.stopping.take_turn() {
             self.advance_stop(now, out);
         }
@@ -82,7 +80,7 @@ impl Engine {
         let commit = self.clients.store.journal().next_timeout();
         wheel
             .into_iter()
-            .chain(self.interest_scan_due())
+            .chain(self.cluster_due())
             .chain(commit)
             .min()
     }
@@ -91,7 +89,7 @@ impl Engine {
     /// connection times out for as long again, at most [`PAUSE_GRACE_MAX`].
     pub fn paused(&mut self, length: Duration, now: Instant) {
         self.grace_until = self.grace_until.max(now + length.min(PAUSE_GRACE_MAX));
-        self.handle_pause(length, now);
+        self.cluster_paused(length, now);
     }
 
     /// A transport received bytes that it cannot pass on yet, such as part of a TLS record. They
@@ -100,9 +98,19 @@ impl Engine {
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.keep_alive.bytes_received(now);
             if connection.session.is_none() {
-                self.cluster.forward_activity(key);
+                self.forward_event(key, TransportEvent::Activity);
             }
         }
+    }
+
+    fn end_expired_grant(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
+        self.clients.counters.client_grant_expired += 1;
+        let session = self.clients.session_of(key).map(|(session, _)| session);
+        let principal = |clients: &Clients| clients.principal(session?);
+        let why = (DenyReason::Expiry, ReasonCode::MaximumConnectTime);
+        self.clients
+            .report_denial(principal, DeniedAction::Stay, why, out);
+        self.disconnect(key, ReasonCode::MaximumConnectTime, now, out);
     }
 
     fn connection_timer(
@@ -157,20 +165,14 @@ impl Engine {
                 self.fail_connect(key, RefusalCause::Timeout, "", out);
             }
             Some((_, Overdue::Load)) => self.refuse_unloaded(key, now, out),
-            Some((_, Overdue::Proxy)) => self.end_proxied(key, ReasonCode::ServerBusy, now, out),
+            Some((_, Overdue::Proxy)) => {
+                self.disconnect_proxied(key, ReasonCode::ServerBusy, now, out);
+            }
             Some((_, Overdue::KeepAlive)) => {
                 self.clients.counters.client_keep_alive_timeout += 1;
                 self.disconnect(key, ReasonCode::KeepAliveTimeout, now, out);
             }
-            Some((_, Overdue::Grant)) => {
-                self.clients.counters.client_grant_expired += 1;
-                let session = self.clients.session_of(key).map(|(session, _)| session);
-                let principal = |clients: &Clients| clients.principal(session?);
-                let why = (DenyReason::Expiry, ReasonCode::MaximumConnectTime);
-                self.clients
-                    .report_denial(principal, DeniedAction::Stay, why, out);
-                self.disconnect(key, ReasonCode::MaximumConnectTime, now, out);
-            }
+            Some((_, Overdue::Grant)) => self.end_expired_grant(key, now, out),
             Some((_, Overdue::Rate)) => self.clients.arm_connection(key, now),
             Some((_, Overdue::Subscriptions)) => {
                 self.release_connack(key, now, out);
@@ -236,10 +238,8 @@ impl Engine {
                 return Some((until, Overdue::Load));
             }
             let due = connection.accepted_at + settings.zone(connection.zone).connect_timeout;
-            if self.cluster.is_proxied(key) {
-                // Once it has answered, the leader runs all timers.
-                let answer = (due + PROXY_OPEN_GRACE, Overdue::Proxy);
-                return self.cluster.is_proxy_opening(key).then_some(answer);
+            if let Some(proxied) = self.cluster.proxied_state(key) {
+                return Some((due + proxied.answer_grace?, Overdue::Proxy));
             }
             // The connect timeout does not apply while CONNECT is parked.
             return Some(if connection.is_waiting() {

@@ -23,7 +23,6 @@ use wire_mqtt::ReasonCode;
 use crate::access::NEVER_AUTHORIZED;
 use crate::clients::Clients;
 use crate::engine::Engine;
-use crate::engine::cluster::is_placeholder;
 use crate::engine::publish::Delayed;
 use crate::engine::subscribe::RetainedStore;
 use crate::interface::{
@@ -35,6 +34,7 @@ use crate::limits::{ADMIN_ROWS_MAX, ADMIN_WORK_MAX};
 use crate::metrics::Discard;
 use crate::persistence::Reader;
 use crate::routing::Router;
+use crate::routing::is_placeholder;
 use crate::settings::ShardInfo;
 
 /// A page of a list that is being collected.
@@ -149,7 +149,7 @@ impl Engine {
             }
             AdminQuery::SlowRecords => AdminReply::SlowRecords(handler.list_slow_records(now)),
             AdminQuery::Import(partition, chunk) => {
-                return self.import(request_id, partition, &chunk, now, out);
+                return self.import_chunk(request_id, (partition, &chunk), now, out);
             }
             AdminQuery::Messages(request) => AdminReply::Messages(handler.list_messages(&request)),
             AdminQuery::Publish(all) => return self.publish_requests(request_id, &all, now, out),

@@ -179,16 +179,8 @@ impl Engine {
         true
     }
 
-    /// The number of connections whose sockets are on this shard.
-    pub(crate) fn accepted_connections(&self) -> u64 {
-        self.clients
-            .connections
-            .len()
-            .saturating_sub(self.cluster.tunnel_count()) as u64
-    }
-
     /// Replies with this shard's connection count.
-    pub(crate) fn handle_count(
+    pub(super) fn handle_count(
         &mut self,
         from: Address,
         count: &Count,
@@ -203,7 +195,7 @@ impl Engine {
     }
 
     /// Adds another shard's count.
-    pub(crate) fn handle_count_reply(&mut self, from: Address, reply: &CountReply) {
+    pub(super) fn handle_count_reply(&mut self, from: Address, reply: &CountReply) {
         let own = self.accepted_connections();
         if let Some(progress) = &mut self.cluster.evacuation {
             progress.add_count(from, reply, own, &self.cluster.members);

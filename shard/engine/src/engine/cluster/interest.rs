@@ -94,7 +94,7 @@ impl Engine {
     }
 
     /// Handles an interest update from a remote shard.
-    pub(crate) fn handle_interest(&mut self, update: InterestUpdate, out: &mut Outputs) {
+    pub(super) fn handle_interest(&mut self, update: InterestUpdate, out: &mut Outputs) {
         let InterestUpdate {
             incarnation,
             shard,
@@ -157,7 +157,7 @@ impl Engine {
     }
 
     /// When [`Self::scan_interest`] has something to do.
-    pub(crate) fn interest_scan_due(&self) -> Option<Instant> {
+    pub(super) fn interest_scan_due(&self) -> Option<Instant> {
         if self.cluster.scans.is_empty() {
             return None;
         }
@@ -165,7 +165,7 @@ impl Engine {
     }
 
     /// Continues the scans that answer other nodes, for a bounded number of filters.
-    pub(crate) fn scan_interest(&mut self, out: &mut Outputs) {
+    pub(super) fn scan_interest(&mut self, out: &mut Outputs) {
         self.interest_sync().announce_interest(out);
         let sender = &mut RpcSender::new(&self.cluster.members, &mut self.rings);
         let now = self.clients.now;
@@ -175,7 +175,7 @@ impl Engine {
     }
 
     #[inline]
-    pub(crate) const fn interest_sync(&mut self) -> InterestSync<'_> {
+    pub(super) const fn interest_sync(&mut self) -> InterestSync<'_> {
         InterestSync {
             cluster: &mut self.cluster,
             router: &mut self.router,

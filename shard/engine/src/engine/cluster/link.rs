@@ -4,6 +4,7 @@ mod codec;
 mod inbound;
 mod outbound;
 mod receive;
+mod route;
 
 pub(crate) use self::inbound::InboundLinks;
 pub use self::outbound::{Origin, OutboundLink, Placed};

@@ -206,11 +206,6 @@ impl Members {
                 && (self.up().is_empty() || !(has_interest && self.is_fully_linked()))
     }
 
-    /// Whether no other node is known.
-    pub(super) fn has_no_peers(&self) -> bool {
-        self.linked.is_empty() && self.recalled.is_empty()
-    }
-
     pub(super) fn is_forgotten(&self, peer: Peer) -> bool {
         self.forgotten.contains(peer)
     }

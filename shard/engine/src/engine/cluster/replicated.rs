@@ -55,6 +55,7 @@ mod wills;
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
+use cluster_link::FeatureLevel;
 use shard_replication::{
     Channels, ClaimMessage, ClaimTable, Command, Endpoint, Incarnation, MalformedFrame,
     PartitionId, ReplicatedStore, ReplicationSettings, Service, Stalls,
@@ -67,7 +68,6 @@ use self::buffers::ActionBuffers;
 use self::claimant::Claimant;
 use self::confirmations::Confirmations;
 use self::delayed::DelayedPartitions;
-use self::forwarding::OutboxWriter;
 use self::interest::Withdrawals;
 use self::kept_filters::KeptFilters;
 use self::outbox::Outbox;
@@ -84,10 +84,6 @@ use crate::engine::Engine;
 use crate::interface::Outputs;
 use crate::key::ConnectionKey;
 use crate::persistence::{CONFIRMED, Watermarks};
-
-pub(crate) use self::forwarding::OutboxRecord;
-pub(crate) use self::limits::PROXY_OPEN_GRACE;
-pub(crate) use self::placeholders::is_placeholder;
 
 /// How often unanswered requests are repeated. An idle shard ticks only this often.
 const RETRY_INTERVAL_MS: u32 = 200;
@@ -128,7 +124,7 @@ pub(crate) struct Replicated {
     late_copies: LateCopies,
     /// The partitions whose last leader was still reachable when it was replaced, and so has raised the disconnect events.
     handed_over: BTreeSet<PartitionId>,
-    proxy: proxy::Proxy,
+    pub(super) proxy: proxy::Proxy,
     /// Connections whose CONNECT waits for a leader.
     unplaced: Vec<ConnectionKey>,
     /// Whether the controller has said that this node is failed, whatever its map says.
@@ -157,6 +153,10 @@ impl Replicated {
             return Watermarks::NONE;
         }
         self.producer.watermark()
+    }
+
+    pub(crate) fn supports(&self, level: FeatureLevel) -> bool {
+        self.store.map().is_some_and(|it| it.level() >= level)
     }
 
     /// Takes this node's disk pressure, and returns that of the cluster.
@@ -198,11 +198,7 @@ impl Replicated {
 }
 
 impl Cluster {
-    pub(crate) const fn is_replicated(&self) -> bool {
-        self.replicated.is_some()
-    }
-
-    fn replication(&mut self) -> &mut Replicated {
+    pub(super) fn replication(&mut self) -> &mut Replicated {
         self.replicated.as_mut().expect("replication is enabled")
     }
 }
@@ -386,7 +382,7 @@ impl Engine {
     }
 
     #[inline(never)]
-    pub(crate) fn end_replicated_turn(&mut self, now: Instant, out: &mut Outputs) {
+    pub(super) fn end_replicated_turn(&mut self, now: Instant, out: &mut Outputs) {
         self.settle(now, out);
         let is_busy = !self.cluster.replication().is_idle()
             || self.cluster.has_proxy_work()
@@ -417,7 +413,8 @@ impl Engine {
             self.replicated_wills().delete_ended();
         }
         self.retransmit(now, out);
-        self.outbox_writer().advance_outbox();
+        let state = self.cluster.replication();
+        state.advance_outbox(&mut self.clients, &mut self.internal);
         self.confirm_commits(now, out);
         self.settle(now, out);
         if self.cluster.replication().outbox.take_reopened() {
@@ -429,7 +426,7 @@ impl Engine {
         self.cluster.request_copies(now);
     }
 
-    pub(crate) fn has_replication_work(&self) -> bool {
+    pub(super) fn has_replication_work(&self) -> bool {
         self.cluster.replicated.as_ref().is_some_and(|it| {
             it.store.has_events() || it.unloading.is_some() || self.cluster.has_proxy_work()
         })
@@ -475,17 +472,7 @@ impl Engine {
     }
 
     #[inline]
-    pub(crate) const fn outbox_writer(&mut self) -> OutboxWriter<'_> {
-        OutboxWriter {
-            cluster: &mut self.cluster,
-            clients: &mut self.clients,
-            internal: &mut self.internal,
-            info: &self.info,
-        }
-    }
-
-    #[inline]
-    pub(crate) const fn replicated_wills(&mut self) -> ReplicatedWills<'_> {
+    pub(super) const fn replicated_wills(&mut self) -> ReplicatedWills<'_> {
         ReplicatedWills {
             cluster: &mut self.cluster,
             clients: &mut self.clients,
@@ -495,7 +482,7 @@ impl Engine {
     }
 
     #[inline]
-    pub(crate) const fn action_buffers(&mut self) -> ActionBuffers<'_> {
+    pub(super) const fn action_buffers(&mut self) -> ActionBuffers<'_> {
         ActionBuffers {
             cluster: &mut self.cluster,
             clients: &mut self.clients,

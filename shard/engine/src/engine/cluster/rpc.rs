@@ -69,16 +69,6 @@ impl Engine {
         self.cluster.members.own_address()
     }
 
-    /// Sends an RPC, behind everything that went the same way before. It may be lost if the node is out of reach.
-    /// One to this shard itself is handled before the call returns.
-    pub(crate) fn send_rpc(&mut self, to: Address, rpc: Rpc, now: Instant, out: &mut Outputs) {
-        if to == self.own_address() {
-            self.handle_rpc(to, rpc, now, out);
-        } else {
-            RpcSender::new(&self.cluster.members, &mut self.rings).send(to, rpc, out);
-        }
-    }
-
     /// Handles an RPC from another node, or forwards it to the local shard that it addresses.
     pub(super) fn route_rpc(
         &mut self,
@@ -100,8 +90,32 @@ impl Engine {
         }
     }
 
+    /// Handles a ring message that is for the cluster.
+    #[inline(never)]
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "the engine handles the others"
+    )]
+    pub(super) fn handle_cluster_message(
+        &mut self,
+        from: ShardId,
+        entry: RingMessage,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        match entry {
+            RingMessage::Barrier(id) => self.barrier(AfterBarrier::Reply(from, id), now, out),
+            RingMessage::Rpc(envelope) => self.handle_rpc(envelope.address, envelope.rpc, now, out),
+            RingMessage::NodeReconnected(peer) => self.restart_replica_repair(peer),
+            RingMessage::NodeInterest(update) => self.handle_interest(*update, out),
+            RingMessage::StoredBarrier(id) => self.cluster.begin_stored_barrier(from, id),
+            RingMessage::StoredBarrierPassed(id) => self.end_stored_barrier(id, now, out),
+            _ => unreachable!("it is not for the cluster"),
+        }
+    }
+
     /// Dispatches an RPC to its handler.
-    pub(crate) fn handle_rpc(&mut self, from: Address, rpc: Rpc, now: Instant, out: &mut Outputs) {
+    pub(super) fn handle_rpc(&mut self, from: Address, rpc: Rpc, now: Instant, out: &mut Outputs) {
         match rpc {
             Rpc::Backlog(frame) => self.handle_backlog(from, frame, now, out),
             Rpc::DelayedFull(full) => self.cluster.handle_delayed_full(&full, now),
@@ -130,7 +144,7 @@ impl Engine {
     }
 
     /// Runs a continuation after a barrier that begins now, or after the next one.
-    pub(crate) fn barrier(&mut self, then: AfterBarrier, now: Instant, out: &mut Outputs) {
+    pub(super) fn barrier(&mut self, then: AfterBarrier, now: Instant, out: &mut Outputs) {
         if !self.cluster.members.is_joined() {
             return self.run_continuation(then, now, out);
         }

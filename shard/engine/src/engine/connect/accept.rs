@@ -13,6 +13,7 @@ use super::disconnect::{Detach, TAKEN_OVER};
 use crate::access::Granted;
 use crate::clients::{Identity, Placeholders, Session, UNARMED};
 use crate::engine::Engine;
+use crate::engine::cluster::SessionEvent;
 use crate::engine::subscribe::Requested;
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
@@ -60,9 +61,7 @@ impl Engine {
                 Vec::new(),
             ),
         };
-        if self.cluster.is_replicated() {
-            self.bind_client_id(key, session, client);
-        }
+        self.session_event(session, SessionEvent::Accepted(key, client));
         self.apply_negotiated(key, session, negotiated, now);
         self.attach(key, session, negotiated, identity, now);
         denied.retain(|id| !self.recheck_handler().try_filter(session, *id));
@@ -84,8 +83,8 @@ impl Engine {
             out,
         );
         // After CONNACK, which must not wait for this write.
-        if connect.will.is_some() && self.cluster.is_replicated() {
-            self.replicated_wills().copy(session);
+        if connect.will.is_some() {
+            self.session_event(session, SessionEvent::WillSet);
         }
         self.will_handler().record_will(session, now);
         self.will_handler().park_behind_will(key, session, now);

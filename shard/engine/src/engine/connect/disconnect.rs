@@ -7,6 +7,7 @@ use wire_mqtt::{Disconnect, DisconnectProperties, ReasonCode};
 
 use crate::clients::{Identity, limit};
 use crate::engine::Engine;
+use crate::engine::cluster::{SessionEvent, TransportEvent};
 use crate::engine::publish::Shedding;
 use crate::engine::receive::Step;
 use crate::interface::{Cause, Output, Outputs};
@@ -50,9 +51,7 @@ impl Engine {
             return Step::Last;
         }
         if disconnect.reason == ReasonCode::Success {
-            if self.cluster.is_replicated() && !self.cluster.is_tunneled(key) {
-                self.replicated_wills().withdraw(session_key);
-            }
+            self.session_event(session_key, SessionEvent::WillWithdrawn(key));
             self.clients.discard_will(session_key);
         } else {
             self.clients.set_emqx_reason_code(key, disconnect.reason);
@@ -171,7 +170,7 @@ impl Engine {
         };
         self.clients.diagnostics.congestion_mut().end(key);
         let Some(session_key) = connection.session else {
-            self.cluster.forget_proxied(key);
+            self.forward_event(key, TransportEvent::Closed);
             if let Some(session) = connection.pending.and_then(|it| it.resumed_session) {
                 self.abort_resume(session, out);
             }
@@ -186,10 +185,7 @@ impl Engine {
         self.clients
             .note_disconnect(session_key, &connection, reason);
         self.clients.note_end(session_key, &connection, reason);
-        if self.cluster.is_replicated() {
-            self.replicated_wills()
-                .handle_disconnect(session_key, key, reason);
-        }
+        self.session_event(session_key, SessionEvent::Disconnected(key, reason));
         // The connection is removed, so these go to the session's queue.
         self.broadcast_handler().catch_up(session_key, out);
         if reason != TAKEN_OVER {
@@ -288,9 +284,7 @@ impl Engine {
         let Some(session) = self.clients.remove(key) else {
             return 0;
         };
-        if let Some(claim_number) = self.clients.cluster.take_claim_number(key) {
-            self.release_client_id(&session.client, claim_number, out);
-        }
+        self.release_in_cluster(key, &session.client, out);
         let on_disk = session.disk.as_ref().map_or(0, |disk| disk.entries());
         let stored_inflight = session.disk.as_ref().map_or(0, |disk| disk.inflight());
         let waiting = session.disk.as_ref().map_or(0, |disk| disk.waiting_bytes());

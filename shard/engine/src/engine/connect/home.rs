@@ -24,11 +24,7 @@ impl Engine {
             return None;
         }
         if self.cluster.is_replicated() {
-            // Enhanced authentication consumes the CONNECT, which could then not be proxied.
-            let is_clean = negotiated.clean_start
-                && !negotiated.session_expiry.outlives_connection()
-                && connect.properties.authentication_method.is_none();
-            return self.place_connect(key, client, is_clean, out);
+            return self.place_in_cluster(key, client, (connect, negotiated), out);
         }
         let home = self.home_of_client(client.as_str());
         (home != self.info.shard).then(|| self.hand_over_to_home(key, home, out))
@@ -99,8 +95,8 @@ impl Engine {
     /// The shard that has the session of a client ID.
     #[must_use]
     pub fn home_of_client(&self, client: &str) -> ShardId {
-        if let Some(state) = &self.cluster.replicated {
-            return state.partition_of(client).shard(self.info.shards);
+        if let Some(partition) = self.cluster.partition_of(client) {
+            return partition.shard(self.info.shards);
         }
         self.placement()
             .home(client, self.info.shards, self.info.seed)
@@ -137,13 +133,10 @@ impl Engine {
             return ClientId::new("");
         };
         let (info, random) = (&self.info, &mut self.rng);
-        let (replicated, expected) = (&self.cluster.replicated, connection.pending_mut().partition);
-        let is_here = |id: &str| match (replicated, expected) {
-            (None, _) => placement.home(id, info.shards, info.seed) == info.shard,
-            (Some(state), None) => state.partition_of(id).shard(info.shards) == info.shard,
-            (Some(state), Some(expected)) => {
-                state.partition_of(id) == expected || !state.has_partition(expected)
-            }
+        let placed_for = connection.pending_mut().partition;
+        let is_here = |id: &str| {
+            let in_cluster = self.cluster.stays_here(id, placed_for);
+            in_cluster.unwrap_or_else(|| placement.home(id, info.shards, info.seed) == info.shard)
         };
         let assign = || loop {
             let id = format!("auto-{:016x}{:016x}", random.next(), random.next());

@@ -11,6 +11,7 @@ use crate::access::{Grant, TransportInfo};
 use crate::admission::{RETRY_S_MIN, RETRY_S_SPREAD, Refused};
 use crate::clients::{Drain, Refusal, TimerId};
 use crate::engine::Engine;
+use crate::engine::cluster::TransportEvent;
 use crate::interface::Outputs;
 use crate::key::ConnectionKey;
 use crate::limits::DRAINED_PER_TURN_MAX;
@@ -98,7 +99,7 @@ impl Engine {
             if self.clients.is_connected(key) {
                 self.disconnect(key, ReasonCode::AdministrativeAction, now, out);
             } else {
-                self.end_proxied(key, ReasonCode::AdministrativeAction, now, out);
+                self.disconnect_proxied(key, ReasonCode::AdministrativeAction, now, out);
             }
         }
         Drain::From(index)
@@ -178,7 +179,7 @@ impl Engine {
         };
         let before = core::mem::replace(&mut connection.peer, peer.into());
         let session = connection.session;
-        if self.cluster.forward_move(key, peer) {
+        if self.forward_event(key, TransportEvent::Moved(peer)) {
             return;
         }
         self.clients.counters.client_moved += 1;
@@ -248,7 +249,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         self.clients.now = now;
-        if !self.cluster.is_proxied(key) {
+        if self.cluster.proxied_state(key).is_none() {
             self.clients.report_failed(key, (cause, None), detail, out);
         }
     }

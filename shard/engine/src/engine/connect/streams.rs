@@ -6,6 +6,7 @@ use wire_mqtt::{AckKind, PacketId, ReasonCode, Version};
 
 use crate::clients::Clients;
 use crate::engine::Engine;
+use crate::engine::cluster::TransportEvent;
 use crate::engine::publish::Shedding;
 use crate::interface::{Cause, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
@@ -33,10 +34,11 @@ impl Engine {
         if self.clients.connections.get(connection)?.connack_queued {
             return None;
         }
-        if let Some(info) = self.cluster.proxied_stream_info(connection) {
+        let proxied = self.cluster.proxied_state(connection);
+        if let Some(info) = proxied.and_then(|it| it.stream_info) {
             // Any report tells the leader that the client uses several streams.
-            self.cluster
-                .forward_stream_report(connection, &StreamReport::default());
+            let report = StreamReport::default();
+            self.forward_event(connection, TransportEvent::StreamReport(&report));
             return Some(info);
         }
         self.clients.stop_pacing(connection);
@@ -80,7 +82,11 @@ impl Engine {
     /// Whether a message that the client has sent under `id` waits for its PUBREL.
     #[must_use]
     pub fn awaits(&self, connection: ConnectionKey, id: PacketId) -> bool {
-        if self.cluster.proxied_awaits(connection, id) {
+        let proxied = self.cluster.proxied_state(connection);
+        if proxied
+            .and_then(|it| it.awaited)
+            .is_some_and(|it| it.contains(&id))
+        {
             return true;
         }
         let connection = self.clients.connections.get(connection);
@@ -94,7 +100,7 @@ impl Engine {
     pub fn recall(&mut self, key: ConnectionKey, id: PacketId, now: Instant) -> bool {
         self.clients.now = now;
         let Some((session_key, session)) = self.clients.session_of(key) else {
-            return self.cluster.forward_recall(key, id);
+            return self.forward_event(key, TransportEvent::Recall(id));
         };
         let delivery = session.outbound.delivery(id);
         if delivery.is_some_and(|delivery| delivery.message().expiry().is_past(now)) {
@@ -117,7 +123,8 @@ impl Engine {
     ) {
         self.clients.stop_pacing(key);
         let Some((session_key, session)) = self.clients.session_of(key) else {
-            return self.cluster.forward_stream_report(key, report);
+            self.forward_event(key, TransportEvent::StreamReport(report));
+            return;
         };
         let blocked = report.blocked.iter().copied();
         let lost: Vec<_> = blocked
@@ -151,7 +158,8 @@ impl Engine {
     ) {
         for id in deliveries {
             let Some((_, session)) = self.clients.session_of(key) else {
-                return self.cluster.forward_stream_lost(key, deliveries);
+                self.forward_event(key, TransportEvent::StreamLost(deliveries));
+                return;
             };
             let released = session.outbound.is_released(*id);
             if let Some(delivery) = session.outbound.delivery(*id).cloned() {

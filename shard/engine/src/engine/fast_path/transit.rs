@@ -5,6 +5,7 @@ use wire_mqtt::RawPublish;
 
 use super::deliver::FanOut;
 use super::run::{RunLimits, may_continue, measure_run};
+use crate::clients::Clients;
 use crate::clients::is_within_limits;
 use crate::engine::Engine;
 use crate::engine::publish::DeliveryMode;
@@ -180,4 +181,13 @@ fn run_at<'a>(
     }
     let (last, count) = measure_run(rest, batch.sender.version, &RunLimits::BATCH);
     (&rest[..last.end], count)
+}
+
+impl Clients {
+    /// Counts messages from another node. `any` is whether they had a local subscriber.
+    pub(crate) fn count_from_node(&mut self, any: bool, count: u32) {
+        let count = u64::from(count);
+        self.counters.messages_nodes_received += count;
+        self.counters.messages_nodes_unwanted += if any { 0 } else { count };
+    }
 }

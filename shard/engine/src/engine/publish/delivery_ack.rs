@@ -5,6 +5,7 @@ use wire_message::{Instant, Qos};
 use wire_mqtt::{Ack, AckKind, PacketId, ReasonCode};
 
 use crate::engine::Engine;
+use crate::engine::cluster::TransportEvent;
 use crate::engine::receive::Step;
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
@@ -203,7 +204,7 @@ impl Engine {
             return;
         };
         let Some(unsent) = connection.unsent.checked_sub(bytes) else {
-            if !self.forward_sent(key, bytes) {
+            if !self.forward_event(key, TransportEvent::Sent(bytes)) {
                 self.bug(key, "more bytes were sent than there were", now, out);
             }
             return;

@@ -36,7 +36,7 @@ impl Engine {
                 return self.clients.park_for_store(key, now);
             }
         }
-        if self.outbox_writer().waits_for_outbox(session, &message) {
+        if self.waits_for_outbox(session, &message) {
             return self.clients.park_for_budget(key, now);
         }
         if let Some(step) = self.delay_publish(key, session, publish, &message, now, out) {
@@ -58,11 +58,7 @@ impl Engine {
             let outcome = (ReasonCode::Success, retained);
             return self.finish_publish((key, session), publish, &message, outcome, now, out);
         }
-        if self.cluster.is_replicated()
-            && let Some(waits) =
-                self.outbox_writer()
-                    .publish_to_outbox(session, publish.packet_id, &mut envelope)
-        {
+        if let Some(waits) = self.commit_to_outbox(session, publish, &mut envelope) {
             retained.join(&waits);
             let outcome = (ReasonCode::Success, retained);
             return self.finish_publish((key, session), publish, &message, outcome, now, out);

@@ -268,7 +268,9 @@ impl Engine {
         if let Some(Address { node, shard }) = request.from
             && !self.backlog_handler().is_pinned(request.group)
         {
-            let to = node.map_or(shard, |peer| self.node_shard(peer));
+            let to = node.map_or(shard, |peer| {
+                shard_topics::node_shard(peer, self.info.shards)
+            });
             for key in items {
                 self.internal.set_destination(*key, to);
             }

@@ -95,20 +95,16 @@ impl Engine {
 
     /// Parks the PUBLISH of a connection that is older than a long pause of this shard, unless it is retained already.
     #[inline(never)]
-    pub(super) fn hold_after_pause(
+    pub(super) fn park_after_pause(
         &mut self,
         key: ConnectionKey,
         is_retained: bool,
         now: Instant,
     ) -> Option<Step> {
-        let connection = self.clients.connections.get(key)?;
-        let until = self
-            .cluster
-            .hold_after_pause(connection.accepted_at, is_retained, now)?;
         if self.retain_outcome(key).is_some_and(Result::is_ok) {
             return None;
         }
-        self.cluster.note_held(key);
+        let until = self.hold_after_pause(key, is_retained, now)?;
         Some(self.retain_later(key, until))
     }
 

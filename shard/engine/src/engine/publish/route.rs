@@ -1,6 +1,5 @@
 //! Routing a message: from its topic to shards, and from there to sessions.
 
-mod local;
 mod resolve;
 
 use std::borrow::Cow;
@@ -11,14 +10,12 @@ use wire_message::{Instant, MessageRef, Qos, ShardId, ShardSet};
 
 use crate::clients::served;
 use crate::engine::Engine;
-use crate::engine::cluster::is_placeholder;
 use crate::interface::{
     BatchOrigin, GroupPick, Output, Outputs, Picks, Publish, RingMessage, RingReply,
 };
 use crate::persistence::Watermarks;
+use crate::routing::is_placeholder;
 use crate::routing::{Envelope, PinnedRoute};
-
-pub(crate) use self::local::LocalScope;
 
 /// Which subscriptions a publish is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,13 +151,8 @@ impl Engine {
         if envelope.message().qos == Qos::AtMostOnce {
             storing = ShardSet::EMPTY;
             self.skip_slow_nodes(&mut targets);
-        } else if self.cluster.is_replicated()
-            && (!storing.is_empty()
-                || !route.groups.is_empty()
-                || envelope.outbox_record.is_some()
-                || !is_whole_route)
-        {
-            return self.send_replicated(envelope, plan, now, out);
+        } else if let Some(routed) = self.send_to_leaders(envelope, (plan, &storing), now, out) {
+            return routed;
         } else if !storing.is_empty()
             && (self.clients.store.journal().holds(envelope.is_new)
                 || storing.iter().any(|shard| self.rings.is_behind(shard)))
@@ -203,6 +195,19 @@ impl Engine {
         Routed::Sent(any, waits)
     }
 
+    /// Removes nodes with a full ring from the targets of a QoS 0 message, so that they do not block the publisher.
+    fn skip_slow_nodes(&mut self, targets: &mut ShardSet) {
+        if !self.info.versions.is_in_cluster() {
+            return;
+        }
+        for shard in targets.iter() {
+            if self.info.is_node(shard) && !self.rings.has_room(shard) {
+                targets.remove(shard);
+                self.clients.counters.messages_nodes_dropped += 1;
+            }
+        }
+    }
+
     /// Adds the picked shards and nodes that may store the message, and so must confirm it.
     fn add_storing_picks(&self, plan: RoutePlan<'_>, storing: &mut ShardSet) {
         // A redispatched message may be stored already, and must stay so if a stored member joins meanwhile.
@@ -210,7 +215,7 @@ impl Engine {
             plan.scope != Scope::All || plan.route.groups.iter().any(|it| it.has_persistent);
         for (shard, _) in plan.picks {
             // Other nodes do not announce whether their members are stored.
-            if may_store || self.is_node(*shard) {
+            if may_store || self.info.is_node(*shard) {
                 storing.insert(*shard);
             }
         }
@@ -227,7 +232,7 @@ impl Engine {
         picked: impl Iterator<Item = GroupPick>,
         out: &mut Outputs,
     ) -> u64 {
-        let Some((packet, version)) = envelope.packet.filter(|_| !self.is_node(to)) else {
+        let Some((packet, version)) = envelope.packet.filter(|_| !self.info.is_node(to)) else {
             return self.forward(to, envelope, mode, picked.collect(), out);
         };
         self.clients.counters.messages_forward += 1;
@@ -259,7 +264,7 @@ impl Engine {
             stored,
             urgent: envelope.is_urgent,
         };
-        if self.is_node(to) {
+        if self.info.is_node(to) {
             self.rings.push_now(to, RingMessage::Publish(publish), out)
         } else {
             self.rings.push_publish(to, publish, out)
@@ -276,8 +281,8 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        if envelope.tag.is_some() {
-            return self.deliver_tagged(envelope, matches, mode, picked, now, out);
+        if self.deliver_as_leader(envelope, (matches, picked), mode, now, out) {
+            return;
         }
         let DeliveryMode { plain, stored } = mode;
         let dedup_tag = envelope.dedup.take();
@@ -331,7 +336,7 @@ impl Engine {
                     .pick_shard(group, &pick, self.router.cursors_mut(), &self.info)
             {
                 let hash = group.hash;
-                if self.is_node(shard) {
+                if self.info.is_node(shard) {
                     self.clients
                         .gaps
                         .note_group(hash, &group.group, &group.filter);

@@ -109,11 +109,23 @@ impl Engine {
             let buffer = rules.refusing_buffer(input, Lineage::root(true), (journal, now));
             buffer.is_some()
         };
-        if is_congested || self.cluster.is_replicated() && self.action_buffers().waits_for_leaders()
-        {
+        if is_congested || self.waits_for_leaders() {
             return Some(self.clients.park_for_budget(key, now));
         }
         is_refused.then(|| self.refuse_over_limit(key, publish, limit::ACTION_BUFFER, now, out))
+    }
+
+    /// A buffer that an API or delayed message would write to, if the limit on unconfirmed messages is reached.
+    fn backlogged_buffer(&mut self, message: &MessageRef<'_>) -> Option<Arc<str>> {
+        let is_behind =
+            !self.cluster.has_room_for_addressed() || self.clients.store.journal().is_exhausted();
+        let rules = &mut self.clients.rules;
+        if !is_behind || message.qos == Qos::AtMostOnce || !rules.select(message.topic) {
+            return None;
+        }
+        rules
+            .selected()
+            .find_map(|it| Some(Arc::clone(&it.buffers().next()?.name)))
     }
 
     /// The full buffer that refuses a message of the API or a delayed one, which has an `origin` if a rule published it.
@@ -123,7 +135,7 @@ impl Engine {
         origin: Option<&Origin>,
         now: Instant,
     ) -> Option<Arc<str>> {
-        if let Some(buffer) = self.action_buffers().backlogged_buffer(message) {
+        if let Some(buffer) = self.backlogged_buffer(message) {
             return Some(buffer);
         }
         let clients = &mut self.clients;
@@ -287,8 +299,8 @@ impl Engine {
     /// Submits the buffer entries and reports that events have produced.
     fn flush_events(&mut self, out: &mut Outputs) {
         if self.cluster.is_replicated() {
-            let appends = core::mem::take(&mut self.clients.rules.state.pending.appends);
-            self.send_entries(appends, out);
+            let mut appends = core::mem::take(&mut self.clients.rules.state.pending.appends);
+            self.send_rule_outputs(&mut appends, out);
         }
         let mut pending = core::mem::take(&mut self.clients.rules.state.pending);
         self.clients.flush(&mut pending, out);
@@ -313,10 +325,8 @@ impl Engine {
     fn advance_job(&mut self, mut job: Job, now: Instant, out: &mut Outputs) -> bool {
         for routed in 0.. {
             if !job.effects.appends.is_empty() || !job.effects.reports.is_empty() {
-                if self.cluster.is_replicated() {
-                    let appends = core::mem::take(&mut job.effects.appends);
-                    job.waits.join(&self.send_entries(appends, out));
-                }
+                let sent = self.send_rule_outputs(&mut job.effects.appends, out);
+                job.waits.join(&sent);
                 job.waits.join(&self.clients.flush(&mut job.effects, out));
             }
             let Some(Republication { message, origin }) = job.effects.republications.pop_front()
@@ -329,7 +339,7 @@ impl Engine {
             }
             envelope.is_urgent = job.is_urgent();
             let is_simple =
-                !message.retain() && routed < PUMP_MESSAGES_MAX && !self.is_warming_up(now);
+                !message.retain() && routed < PUMP_MESSAGES_MAX && !self.cluster.is_warming_up(now);
             let routed = is_simple.then(|| self.route(&mut envelope, None, Scope::All, now, out));
             let Some(Routed::Sent(any, waits)) = routed else {
                 job.current = origin;

@@ -11,6 +11,7 @@ use super::job::Job;
 use super::route::Scope;
 use crate::clients::EventClient;
 use crate::engine::Engine;
+use crate::engine::cluster::SessionEvent;
 use crate::interface::{AdminReply, Block, ControlRequestId, Outputs, PublishRequest, Retaining};
 use crate::key::{InternalKey, SessionKey};
 use crate::limits::DELAYED_QUEUED_BYTES_MAX;
@@ -39,7 +40,7 @@ impl Engine {
 
     /// Publishes a session's will and forgets it, \[v5 3.1.2-8\], \[v5 3.1.2-10\].
     pub(crate) fn publish_will(&mut self, key: SessionKey, now: Instant) {
-        self.replicated_wills().delegate(key, now);
+        self.session_event(key, SessionEvent::WillDue(now));
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
@@ -107,7 +108,7 @@ impl Engine {
         let (due, message) = self.delayed_handler().parse(message, now)?;
         let before = self.delayed.last();
         let waits = if self.cluster.is_replicated() {
-            self.delay_replicated(session, self.info.clock.at(due), message, now, out)?
+            self.delay_in_cluster(session, (due, message), now, out)?
         } else {
             self.delayed_handler().store(due, message)?
         };

@@ -7,6 +7,7 @@ use wire_mqtt::{PacketId, ReasonCode};
 use super::qos2_internal::StoredPublisher;
 use crate::clients::{Connection, Wait};
 use crate::engine::Engine;
+use crate::engine::cluster::ShardEvent;
 use crate::engine::receive::Step;
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
@@ -19,7 +20,7 @@ impl Engine {
     pub fn end_turn(&mut self, now: Instant, out: &mut Outputs) {
         self.clients.now = now;
         if self.cluster.is_replicated() {
-            self.end_replicated_turn(now, out);
+            self.shard_event(ShardEvent::TurnEnds, now, out);
         } else {
             self.commit_turn(out);
         }
@@ -41,7 +42,7 @@ impl Engine {
 
     #[inline]
     pub(crate) fn commit_turn(&mut self, out: &mut Outputs) {
-        self.interest_sync().announce_interest(out);
+        self.shard_event(ShardEvent::Committing, self.clients.now, out);
         if let Some(is_behind) = self.clients.store.poll_behind() {
             let place = (self.info.shard, self.info.shards);
             self.rings.notify_behind(place, is_behind, out);
@@ -73,13 +74,12 @@ impl Engine {
         journal.has_work()
             || (journal.is_submitted() || journal.next_timeout().is_some())
                 && self.clients.has_reads()
-            || self.has_replication_work()
     }
 
     /// Handles an event from the store.
     pub(crate) fn handle_store(&mut self, event: Event, now: Instant, out: &mut Outputs) {
         if self.cluster.is_replicated() {
-            self.handle_replica_store(event, now, out);
+            self.shard_event(ShardEvent::Store(event), now, out);
         } else {
             self.handle_journal_event(event, now, out);
         }
@@ -97,12 +97,7 @@ impl Engine {
                     self.resume_store_waiters(out);
                 }
             }
-            Event::Space(space) => {
-                let replicated = self.cluster.replicated.as_mut();
-                let pressure =
-                    replicated.map_or(space.pressure, |it| it.report_pressure(space.pressure));
-                self.set_disk_pressure(pressure, out);
-            }
+            Event::Space(space) => self.set_disk_pressure(space.pressure, out),
             Event::State(state) => {
                 self.clients.store.journal_mut().set_state(state);
                 self.has_long_work |= !self.broadcasts.is_empty();
@@ -140,10 +135,9 @@ impl Engine {
                     self.resume_after_acks(key, out);
                 }
                 DurableWaiter::Deferred(key) => self.clients.write_deferred(key, out),
-                DurableWaiter::InboundLink(key) => self
-                    .cluster
-                    .inbound_links
-                    .settle_frames(key, &mut self.clients),
+                DurableWaiter::InboundLink(key) => {
+                    self.shard_event(ShardEvent::LinkDurable(key), now, out);
+                }
                 DurableWaiter::Internal(key) => self.internal.make_ready(key),
                 DurableWaiter::Stream(index) => self.wake_stream(index),
                 DurableWaiter::Parked => self.resume_store_waiters(out),
@@ -173,10 +167,10 @@ impl Engine {
     /// What the PUBREC of a repeated message waits for.
     pub(crate) fn duplicate_watermarks(&self, key: SessionKey, id: PacketId) -> Watermarks {
         let mut waits = self.clients.exchange_watermarks(key, id);
-        if let Some(state) = &self.cluster.replicated {
+        if self.cluster.is_replicated() {
             let is_in_outbox =
                 self.clients.stored(key).is_some() && !self.clients.rules.is_active();
-            waits.join(&state.unconfirmed(is_in_outbox));
+            waits.join(&self.cluster.unconfirmed(is_in_outbox));
         }
         waits
     }

@@ -10,6 +10,7 @@ use wire_message::{FilterTarget, Instant, PublisherId, ShardId, TopicFilter};
 
 use crate::clients::{Session, UNARMED, expiry_reason, from_record};
 use crate::engine::Engine;
+use crate::engine::cluster::RetainedEvent;
 use crate::engine::subscribe::counts_as_wildcard;
 use crate::interface::{Interested, Outputs, Retaining, RingMessage};
 use crate::key::SessionKey;
@@ -260,7 +261,7 @@ impl Engine {
     /// Restores a retained message. Call it on the owner of its topic.
     pub fn restore_retained(&mut self, stored: StoredRetained, now: Instant) {
         if self.info.versions.is_in_cluster() {
-            self.replicate(now, |it| it.restore(stored));
+            self.replicate_retained(RetainedEvent::Restored(stored), now);
             return;
         }
         let message = stored.message;

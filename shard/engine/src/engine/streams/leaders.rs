@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster_link::FeatureLevel;
 use shard_topics::{Mark, Presence, SessionIndex, Subscription};
 use store_model::{
     Answer, Number, Operation, PutSubscription, StoredSession, StreamDeclaration, StreamHead,
@@ -11,7 +12,7 @@ use wire_message::{FilterTarget, Instant, Message, Qos, ShardId, TopicFilter};
 
 use crate::clients::to_record;
 use crate::engine::{Engine, Restored};
-use crate::interface::{Interested, Outputs, RingMessage, StreamBody, StreamRpc};
+use crate::interface::{Interested, Outputs, StreamBody, StreamRpc};
 use crate::routing::Request;
 use crate::settings::dead_letter_owner;
 use crate::streams::limits::LEASE_RECOVERY;
@@ -69,7 +70,7 @@ impl Engine {
         };
         let declared = self.clients.streams.catalog.find(&name);
         let definition = declared.map(|it| lifecycle.effective(it));
-        let is_upgraded = self.cluster.has_stream_metadata();
+        let is_upgraded = self.cluster.supports(FeatureLevel::STREAM_METADATA);
         self.arm_streams(now);
         self.clients.streams.leaders.insert(|index| {
             let mut leader =
@@ -143,11 +144,7 @@ impl Engine {
             for owner in self.interest_handler().owners_of(&interested) {
                 self.clients.streams.unconfirmed += 1;
                 let id = self.rings.register(Request::Stream);
-                if owner == self.info.shard {
-                    self.cluster.begin_stored_barrier(owner, id);
-                } else {
-                    self.rings.push(owner, RingMessage::StoredBarrier(id), out);
-                }
+                self.await_all_nodes((owner, id), true, out);
             }
         }
         Some(())
@@ -245,7 +242,7 @@ impl Engine {
     ) -> Option<()> {
         let leader = self.clients.streams.leaders.at(index)?;
         let (name, partition) = (Arc::clone(&leader.name), leader.log.number.partition());
-        let has_dead_letter_queues = self.cluster.has_dead_letter_queues();
+        let has_dead_letter_queues = self.cluster.supports(FeatureLevel::DEAD_LETTER_QUEUES);
         for message in
             leader.take_dead_letters(has_dead_letter_queues, now, &mut self.clients.store)
         {
@@ -282,7 +279,7 @@ impl Engine {
             body,
         };
         if to.channel.is_some() {
-            self.cluster.send_stream_frame(to.channel, &rpc, &self.info);
+            self.send_to_node(to.channel, &rpc);
         } else {
             self.route_stream_rpc(None, rpc, out);
         }

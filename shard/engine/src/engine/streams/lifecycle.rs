@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster_link::FeatureLevel;
 use shard_topics::SessionIndex;
 use store_model::Operation;
 
@@ -31,7 +32,10 @@ impl Engine {
         index: SessionIndex,
         out: &mut Outputs,
     ) -> Option<()> {
-        let (clients, has_metadata) = (&mut self.clients, self.cluster.has_stream_metadata());
+        let (clients, has_metadata) = (
+            &mut self.clients,
+            self.cluster.supports(FeatureLevel::STREAM_METADATA),
+        );
         let streams = &mut *clients.streams;
         let leader = streams.leaders.at(index)?;
         let (head, wall) = (&leader.log.head, clients.store.clock().at(clients.now));

@@ -152,8 +152,9 @@ impl InterestHandler<'_> {
 
     /// The opposite of [`Self::add_interest`].
     pub(crate) fn remove_interest(&mut self, interested: &Interested, shard: ShardId) {
-        let is_kept = self.cluster.keeps_filter(interested, shard);
-        self.cluster.update_fallback(self.router, self.info.shard);
+        let is_kept = self
+            .cluster
+            .filter_withdrawn(interested, shard, self.router);
         let (interest, filter) = (self.router.interest_mut(), interested.filter.as_ref());
         match &interested.options {
             InterestOptions::Member(group, presence, mark) => {

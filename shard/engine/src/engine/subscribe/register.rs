@@ -10,10 +10,9 @@ use crate::access::AclRequest;
 use crate::admission::TenantPermit;
 use crate::clients::{Clients, Wait, is_session_state, limit};
 use crate::engine::Engine;
-use crate::engine::cluster::AfterBarrier;
 use crate::engine::events::{is_system, text_as_indexed};
 use crate::interface::{
-    ControlOutput, DeniedAction, DenyReason, Interested, MemoryPressure, Outputs, RingMessage,
+    ControlOutput, DeniedAction, DenyReason, Interested, MemoryPressure, Outputs,
 };
 use crate::key::{ConnectionKey, SessionKey, SubscribeKey};
 use crate::routing::Request;
@@ -334,12 +333,7 @@ impl Engine {
         }
         for owner in owners {
             let id = self.rings.register(Request::Interest(key));
-            match (owner == self.info.shard, is_stored) {
-                (true, false) => self.barrier(AfterBarrier::Reply(owner, id), now, out),
-                (true, true) => self.cluster.begin_stored_barrier(owner, id),
-                (false, false) => self.rings.push(owner, RingMessage::Barrier(id), out),
-                (false, true) => self.rings.push(owner, RingMessage::StoredBarrier(id), out),
-            }
+            self.await_all_nodes((owner, id), is_stored, out);
         }
         // Release the initial count, which prevented completion before all requests were sent.
         self.handle_subscribe_reply(key, now, out);

@@ -12,6 +12,7 @@ use wire_message::{
 use super::retained_replay::ReplayStep;
 use crate::clients::{Session, TimerId};
 use crate::engine::Engine;
+use crate::engine::cluster::RetainedEvent;
 use crate::interface::{
     MemoryPressure, NotRetained, Outputs, RequestId, RetainedChunk, RetainedQuery, Retaining,
     RingReply,
@@ -169,17 +170,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<(), NotRetained> {
-        if retaining == Retaining::RecoveredWill {
-            self.check_recovered_will(message, now, out)?;
-        }
-        if retaining == Retaining::Client
-            && self
-                .cluster
-                .hold_after_pause(message.received_at(), true, now)
-                .is_some()
-        {
-            return Err(NotRetained::Fetching);
-        }
+        self.admit_retained(message, retaining, now, out)?;
         if retaining == Retaining::Repeated {
             if !self.retained.has_later_value(message, now) {
                 // It has been delivered, so it is too late to refuse it.
@@ -228,32 +219,6 @@ impl Engine {
         }
     }
 
-    /// A client may have reconnected to another node while this one was down. Its old will must not
-    /// replace what it has retained since.
-    fn check_recovered_will(
-        &mut self,
-        will: &Message,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> Result<(), NotRetained> {
-        let Some(restored_until) = self.cluster.replicas_restored_until() else {
-            return Ok(());
-        };
-        if let Ok(filter) = TopicFilter::try_from(will.topic().as_str())
-            && !self.has_retained_for(&filter, now, out)
-        {
-            return Err(NotRetained::Fetching);
-        }
-        match self.retained.messages.get(will.topic(), now) {
-            Some(last)
-                if last.publisher() == will.publisher() && last.received_at() > restored_until =>
-            {
-                Err(NotRetained::Superseded)
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-
     /// Applies the default retained expiry to a message that has none.
     fn with_default_expiry(&self, message: &Arc<Message>, now: Instant) -> Arc<Message> {
         match self.clients.settings.retained.expiry_default_s {
@@ -272,7 +237,7 @@ impl Engine {
     /// Stores or replicates a retained message. An empty payload deletes it.
     fn write_retained(&mut self, message: &Arc<Message>, now: Instant) {
         if self.info.versions.is_in_cluster() {
-            self.write_replica(message, now);
+            self.replicate_retained(RetainedEvent::Written(message), now);
         } else if self.clients.store.journal().is_on() {
             let operation = if message.payload().is_empty() {
                 Operation::DropRetained(message.topic().to_owned())
@@ -370,14 +335,13 @@ impl Engine {
         });
         for message in expired {
             if self.info.versions.is_in_cluster() {
-                self.replicate(now, |it| it.expire(&message));
+                self.replicate_retained(RetainedEvent::Expired(&message), now);
             } else if self.clients.store.journal().is_on() {
                 let topic = message.topic().to_owned();
                 self.clients.store.push(Operation::DropRetained(topic));
             }
         }
-        let removed =
-            removed.max(self.replicate(now, |it| it.sweep_tombstones(TIMERS_PER_TURN_MAX)));
+        let removed = removed.max(self.sweep_tombstones(TIMERS_PER_TURN_MAX, now));
         if removed < TIMERS_PER_TURN_MAX {
             self.arm_retained_sweep(now);
         } else {

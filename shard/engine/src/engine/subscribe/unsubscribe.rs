@@ -7,6 +7,7 @@ use wire_mqtt::{
     Packet, ReasonCode, ReasonCodes, ReasonProperties, Unsuback, Unsubscribe, UserProperties,
 };
 
+use crate::clients::Clients;
 use crate::engine::Engine;
 use crate::engine::events::{is_system, text_as_indexed};
 use crate::engine::receive::Step;
@@ -129,8 +130,12 @@ impl Engine {
         mark: Mark,
         out: &mut Outputs,
     ) {
-        if let Some(interested) = self.take_subscription(key, id, mark, out) {
-            self.withdraw_ended(key, interested, out);
+        if let Some(interested) = self.take_subscription(key, id, mark, out)
+            && let Some(interested) = self
+                .cluster
+                .defer_withdrawal(self.clients.stored(key), interested)
+        {
+            self.interest_handler().withdraw(&interested, out);
         }
     }
 
@@ -192,5 +197,15 @@ impl Engine {
                 self.backlog_handler().pull(group);
             }
         }
+    }
+}
+
+impl Clients {
+    /// The shared subscriptions of a session.
+    pub(crate) fn groups_of(&self, key: SessionKey) -> Vec<SubscriptionId> {
+        let session = self.sessions.get(key).into_iter();
+        let ids = session.flat_map(|session| session.subscriptions.as_slice());
+        let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
+        ids.filter(|id| id.group().is_some()).collect()
     }
 }

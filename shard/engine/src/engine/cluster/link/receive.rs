@@ -6,9 +6,9 @@ use wire_message::{Instant, Qos, ShardId};
 
 use super::codec::DecodedPayload;
 use super::inbound::ReceivedFrame;
-use crate::clients::Clients;
+use super::route::LocalScope;
 use crate::engine::Engine;
-use crate::engine::publish::{LocalScope, Routed};
+use crate::engine::publish::Routed;
 use crate::interface::{InterestUpdate, Outputs, PeerIncarnation, PublishBatchRef, RingMessage};
 use crate::key::InboundLinkKey;
 use crate::limits::FRAMES_PER_RUN_MAX;
@@ -50,7 +50,7 @@ impl Engine {
         let progress = &mut link.progress;
         progress.record(number, content.len(), is_lazy_ack);
         let decoded = match payload {
-            Some(Payload::Interest(to, _) | Payload::Rpc(to, _)) if self.is_node(to) => {
+            Some(Payload::Interest(to, _) | Payload::Rpc(to, _)) if self.info.is_node(to) => {
                 // It was meant for an earlier incarnation with more shards.
                 DecodedPayload::Nothing
             }
@@ -133,7 +133,7 @@ impl Engine {
     }
 
     /// Processes a link's queued frames until one blocks or the budget is spent.
-    pub(crate) fn run_inbound_link(
+    pub(in crate::engine::cluster) fn run_inbound_link(
         &mut self,
         key: InboundLinkKey,
         now: Instant,
@@ -170,7 +170,11 @@ impl Engine {
     }
 
     /// Completes the route query for a link's first queued message.
-    pub(crate) fn inbound_routed(&mut self, key: InboundLinkKey, route: Box<PendingRoute>) {
+    pub(in crate::engine::cluster) fn inbound_routed(
+        &mut self,
+        key: InboundLinkKey,
+        route: Box<PendingRoute>,
+    ) {
         if let Some(link) = self.cluster.inbound_links.get_mut(key) {
             link.route = Some(route);
             self.internal.wake(key);
@@ -340,14 +344,5 @@ impl Engine {
     #[must_use]
     pub fn settled_frames(&self, key: InboundLinkKey) -> u64 {
         self.cluster.inbound_links.acknowledged(key)
-    }
-}
-
-impl Clients {
-    /// Counts messages from another node. `any` is whether they had a local subscriber.
-    pub(crate) fn count_from_node(&mut self, any: bool, count: u32) {
-        let count = u64::from(count);
-        self.counters.messages_nodes_received += count;
-        self.counters.messages_nodes_unwanted += if any { 0 } else { count };
     }
 }

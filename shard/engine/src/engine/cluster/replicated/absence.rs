@@ -13,6 +13,7 @@ use shard_replication::{Member, PartitionMap};
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
+use super::Replicated;
 use super::limits::FAILURES_MAX;
 use crate::clients::{Clients, Wait};
 use crate::engine::Engine;
@@ -32,6 +33,8 @@ pub(super) struct Absence {
     holds_all_until: Instant,
     /// From the end of the last pause or cut, until the shard has found its closed connections and rejoined the cluster.
     recovery: Range<Instant>,
+    /// The last time at which it was paused, cut off or marked as failed.
+    end: Instant,
     /// Whether it has noticed an absence since it last began to route.
     is_noticed: bool,
     /// The connections whose PUBLISH waits after a pause.
@@ -84,6 +87,14 @@ impl Absence {
         is_due
     }
 
+    pub(super) const fn set_end(&mut self, now: Instant) {
+        self.end = now;
+    }
+
+    pub(super) fn has_ended_after(&self, time: Instant) -> bool {
+        time < self.end
+    }
+
     pub(super) const fn is_isolated(&self) -> bool {
         self.isolated_since.is_some()
     }
@@ -129,32 +140,39 @@ impl Absence {
     }
 }
 
-impl Cluster {
-    /// Until when a client's message must wait after a pause of this shard, if it may have been sent as early as `earliest`.
-    #[inline]
-    pub(crate) fn hold_after_pause(
-        &self,
-        earliest: Instant,
+impl Replicated {
+    /// Records a pause of this shard, and returns whether publishes may have to wait now.
+    pub(crate) fn handle_pause(&mut self, length: Duration, now: Instant) -> bool {
+        if self.absence.handle_pause(length, now) {
+            self.note_absence(now);
+        }
+        self.absence.is_holding(now)
+    }
+
+    /// Until when a PUBLISH on a connection from `accepted_at` must wait. Records the connection if so.
+    pub(crate) fn hold_publish(
+        &mut self,
+        key: ConnectionKey,
+        accepted_at: Instant,
         is_retained: bool,
         now: Instant,
     ) -> Option<Instant> {
-        self.replicated
-            .as_ref()?
-            .absence
-            .hold_until(earliest, is_retained, now)
+        let until = self.absence.hold_until(accepted_at, is_retained, now)?;
+        self.absence.held.insert(key);
+        Some(until)
     }
 
-    /// Records a connection whose PUBLISH waits for that.
-    pub(crate) fn note_held(&mut self, key: ConnectionKey) {
-        self.replication().absence.held.insert(key);
+    /// Whether a retained message that was read at `received_at` must wait.
+    pub(crate) fn holds_retained(&self, received_at: Instant, now: Instant) -> bool {
+        self.absence.hold_until(received_at, true, now).is_some()
     }
 
-    /// Whether this shard is cut off, or has just been paused or cut off. Clients may be elsewhere without its knowledge.
     pub(crate) fn is_recovering(&self, now: Instant) -> bool {
-        let state = self.replicated.as_ref();
-        state.is_some_and(|it| it.absence.is_recovering(now))
+        self.absence.is_recovering(now)
     }
+}
 
+impl Cluster {
     /// Whether a node sent a transmission before it was last marked as failed. It will send it again unless it is void.
     pub(in crate::engine::cluster) fn is_fenced(&self, from: Peer, tag: DeliveryTag) -> bool {
         let Some(failures) = self.replicated.as_ref().map(|it| &it.absence.failures) else {
@@ -172,18 +190,6 @@ impl Cluster {
 }
 
 impl Engine {
-    /// Handles a pause of this shard. Clients have left it during a long one, and it is about to read what they sent before.
-    pub(crate) fn handle_pause(&mut self, length: Duration, now: Instant) {
-        let Some(state) = &mut self.cluster.replicated else {
-            return;
-        };
-        if state.absence.handle_pause(length, now) {
-            state.note_absence(now);
-        }
-        self.clients
-            .set_holding_input(state.absence.is_holding(now));
-    }
-
     /// Closes the held connections once this node knows that it has been failed, and ends the hold when its time is over.
     pub(super) fn tick_hold(&mut self, now: Instant, out: &mut Outputs) {
         if !self.clients.cluster.is_holding_input() {

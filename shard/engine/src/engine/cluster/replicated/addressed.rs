@@ -10,10 +10,11 @@ use shard_replication::PartitionId;
 use store_model::{Append, DelayedKey, Due, Operation, StoredDelayed, UnixMillis};
 use wire_message::{Instant, Message, Qos, ShardId};
 
+use super::Replicated;
 use super::buffers::encode_entry;
-use super::forwarding::OutboxRecord;
 use crate::engine::Engine;
 use crate::engine::cluster::Cluster;
+use crate::engine::publish::OutboxRecord;
 use crate::engine::publish::{Assignment, DelayError, split_header};
 use crate::interface::{Address, GroupPick, Outputs};
 use crate::key::{InboundLinkKey, SessionKey};
@@ -31,7 +32,7 @@ pub(super) struct Offer {
 
 impl Cluster {
     /// Whether a message for a partition can be accepted now. If not, its source is resumed with those that wait for the store.
-    pub(crate) fn admits_addressed(&mut self) -> bool {
+    pub(in crate::engine::cluster) fn admits_addressed(&mut self) -> bool {
         let state = self.replication();
 
         let is_routing = state.reaches_all() || state.is_sending() && state.producer.can_hold();
@@ -47,29 +48,11 @@ impl Cluster {
             state.producer.admit(false)
         }
     }
-
-    /// Whether the unconfirmed messages are below their bound, for inputs that cannot wait.
-    pub(crate) fn has_room_for_addressed(&self) -> bool {
-        self.replicated.as_ref().is_none_or(|it| {
-            if it.producer.view().suspended.is_empty() {
-                it.producer.has_room()
-            } else {
-                it.producer.can_hold()
-            }
-        })
-    }
-
-    /// The local shard or the node to which this shard sends a partition's messages. `None` while it takes none.
-    pub(crate) fn destination_of(&self, partition: PartitionId) -> Option<ShardId> {
-        let view = self.replicated.as_ref()?.producer.view();
-        let leader = (*view.leaders.get(usize::from(partition.0))?)?;
-        (!view.suspended.contains(&partition)).then_some(leader)
-    }
 }
 
 impl Engine {
     /// Sends a message to a partition as soon as that has a leader, and returns the watermark of its commit.
-    pub(crate) fn send_to_partition(
+    pub(in crate::engine::cluster) fn send_to_partition(
         &mut self,
         partition: PartitionId,
         purpose: Purpose,
@@ -130,7 +113,7 @@ impl Engine {
     }
 
     /// Passes another node's message to the shard of its partition. Returns false if the link is blocked.
-    pub(crate) fn receive_addressed(
+    pub(in crate::engine::cluster) fn receive_addressed(
         &mut self,
         link: InboundLinkKey,
         envelope: &mut Envelope<'_>,
@@ -230,7 +213,7 @@ impl Engine {
     }
 
     /// Forwards an outbox record to the partition of its member.
-    pub(crate) fn send_assigned(
+    pub(in crate::engine::cluster) fn send_assigned(
         &mut self,
         record: OutboxRecord,
         message: Arc<Message>,
@@ -244,7 +227,11 @@ impl Engine {
 
     /// Sends action buffer entries to their partitions, and returns the watermarks of their commits.
     #[inline(never)]
-    pub(crate) fn send_entries(&mut self, appends: Vec<Append>, out: &mut Outputs) -> Watermarks {
+    pub(in crate::engine::cluster) fn send_entries(
+        &mut self,
+        appends: Vec<Append>,
+        out: &mut Outputs,
+    ) -> Watermarks {
         let (mut waits, now) = (Watermarks::NONE, self.clients.now);
         for append in appends {
             if let Some(level) = self
@@ -273,7 +260,7 @@ impl Engine {
     }
 
     /// Stores a delayed message in the partition of its client. A rule's stays on this shard if possible.
-    pub(crate) fn delay_replicated(
+    pub(in crate::engine::cluster) fn delay_replicated(
         &mut self,
         session: Option<SessionKey>,
         due: UnixMillis,
@@ -362,4 +349,20 @@ fn partition_of(target: Target) -> PartitionId {
         unreachable!("the message is addressed to a partition");
     };
     PartitionId(id)
+}
+
+impl Replicated {
+    pub(crate) fn has_room(&self) -> bool {
+        if self.producer.view().suspended.is_empty() {
+            self.producer.has_room()
+        } else {
+            self.producer.can_hold()
+        }
+    }
+
+    pub(crate) fn destination_of(&self, partition: PartitionId) -> Option<ShardId> {
+        let view = self.producer.view();
+        let leader = (*view.leaders.get(usize::from(partition.0))?)?;
+        (!view.suspended.contains(&partition)).then_some(leader)
+    }
 }

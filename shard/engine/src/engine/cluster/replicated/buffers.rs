@@ -28,26 +28,6 @@ pub(crate) struct ActionBuffers<'a> {
 }
 
 impl ActionBuffers<'_> {
-    /// Whether a client's message must be parked, because the outputs of the selected rules could not be sent on.
-    pub(crate) fn waits_for_leaders(&mut self) -> bool {
-        // A republished message may reach a buffer too.
-        (self.clients.rules.selects_buffer() || !self.cluster.has_room_for_addressed())
-            && !self.cluster.admits_addressed()
-    }
-
-    /// A buffer that an API or delayed message would write to, if the limit on unconfirmed messages is reached.
-    pub(crate) fn backlogged_buffer(&mut self, message: &MessageRef<'_>) -> Option<Arc<str>> {
-        let is_behind = self.cluster.is_replicated() && !self.cluster.has_room_for_addressed()
-            || self.clients.store.journal().is_exhausted();
-        let rules = &mut self.clients.rules;
-        if !is_behind || message.qos == Qos::AtMostOnce || !rules.select(message.topic) {
-            return None;
-        }
-        rules
-            .selected()
-            .find_map(|it| Some(Arc::clone(&it.buffers().next()?.name)))
-    }
-
     /// Stores an entry that was sent to a loaded partition.
     pub(super) fn receive_entry(
         &mut self,

@@ -51,7 +51,11 @@ impl DelayedPartitions {
 }
 
 impl Cluster {
-    pub(crate) fn handle_delayed_full(&mut self, notice: &DelayedFull, now: Instant) {
+    pub(in crate::engine::cluster) fn handle_delayed_full(
+        &mut self,
+        notice: &DelayedFull,
+        now: Instant,
+    ) {
         let full = notice
             .partitions
             .iter()

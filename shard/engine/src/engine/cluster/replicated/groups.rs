@@ -5,18 +5,20 @@
 use cluster_link::link::{Picked, PickedMember};
 use shard_replication::{PartitionId, PartitionMap};
 use shard_topics::{GroupId, GroupRoute, GroupShard, Index, Member, Route};
-use wire_message::Instant;
 
 use super::Replicated;
-use super::placeholders::is_placeholder;
 use super::readiness::Stage;
 use crate::clients::Clients;
 use crate::engine::cluster::Cluster;
-use crate::routing::PinnedRoute;
 
 impl Replicated {
+    /// Whether this shard has adopted its partition map.
+    pub(crate) fn is_routing(&self) -> bool {
+        self.readiness.stage() == Stage::Routing
+    }
+
     /// A partition that this shard leads and has loaded.
-    pub(super) fn own_partition(&self) -> Option<PartitionId> {
+    pub(crate) fn own_partition(&self) -> Option<PartitionId> {
         self.oldest_partition(|id| self.store.is_loaded(id))
     }
 
@@ -38,40 +40,21 @@ impl Replicated {
 impl Cluster {
     /// The members on nodes that are live in the producer's view, or `None` if that selects all or none.
     #[inline]
-    pub(crate) fn live_members(&self, group: &GroupRoute) -> Option<GroupRoute> {
+    pub(in crate::engine::cluster) fn live_members(
+        &self,
+        group: &GroupRoute,
+    ) -> Option<GroupRoute> {
         let view = self.replicated.as_ref()?.producer.view();
         group.within(|id| view.destination(id).is_some())
     }
 
-    /// A partition whose outbox this shard can write to.
-    pub(crate) fn outbox_partition(&self) -> Option<u16> {
-        Some(self.replicated.as_ref()?.own_partition()?.0)
-    }
-
-    /// Whether messages can move between members: not while this shard adopts a partition map.
-    pub(crate) fn is_routing_groups(&self) -> bool {
-        let state = self.replicated.as_ref();
-        state.is_none_or(|it| it.readiness.stage() == Stage::Routing)
-    }
-
-    /// Whether a group that a route lacks has no members. A fallback route lists a leader as storing, without its groups.
-    pub(crate) fn lists_all_groups(&self, route: &PinnedRoute, now: Instant) -> bool {
-        !self.is_replicated()
-            || self.is_routing_groups()
-                && !self.is_recovering(now)
-                && route.barriers == self.barriers_passed()
-                && route.pending.route().persistent.is_empty()
-                && !route
-                    .pending
-                    .route()
-                    .groups
-                    .iter()
-                    .any(|it| is_placeholder(&it.group))
-    }
-
     /// Adds the groups for which a peer picked this node, but which no longer have a member here.
     /// They are routed to a shard with an outbox, or else to this one.
-    pub(crate) fn add_missing_groups(&mut self, picked: &[u64], route: &mut Route) {
+    pub(in crate::engine::cluster) fn add_missing_groups(
+        &mut self,
+        picked: &[u64],
+        route: &mut Route,
+    ) {
         for &hash in picked {
             if route.groups.iter().all(|it| it.hash != hash) {
                 let partition = self.replication().oldest_partition(|_| true);
@@ -93,7 +76,7 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn handle_picked(&mut self, answer: Picked) {
+    pub(in crate::engine::cluster) fn handle_picked(&mut self, answer: Picked) {
         self.replication().producer.handle_picked(answer);
     }
 }

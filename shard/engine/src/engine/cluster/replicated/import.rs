@@ -48,7 +48,7 @@ impl PendingImports {
 
 impl Engine {
     /// Writes a chunk. Returns the reply if it is refused.
-    pub(crate) fn import(
+    pub(in crate::engine::cluster) fn import(
         &mut self,
         id: ControlRequestId,
         partition: u16,

@@ -60,7 +60,11 @@ impl Withdrawals {
 
 impl Cluster {
     /// Routes everything to the leaders whose filters cannot be relied on. Call it before any filter is removed.
-    pub(crate) fn update_fallback(&mut self, router: &mut Router, shard: ShardId) {
+    pub(in crate::engine::cluster) fn update_fallback(
+        &mut self,
+        router: &mut Router,
+        shard: ShardId,
+    ) {
         if let Some(state) = &mut self.replicated {
             let since = state.kept_filters.since(state.settings.generation.stamp());
             state.readiness.check_own_stamp(shard, since);
@@ -71,7 +75,11 @@ impl Cluster {
     }
 
     /// Whether the filter of a withdrawal by `from` must remain, as that of a stored subscription.
-    pub(crate) fn keeps_filter(&mut self, ended: &Interested, from: ShardId) -> bool {
+    pub(in crate::engine::cluster) fn keeps_filter(
+        &mut self,
+        ended: &Interested,
+        from: ShardId,
+    ) -> bool {
         self.replicated.as_mut().is_some_and(|state| {
             let (stamp, settled) = (
                 state.settings.generation.stamp(),
@@ -82,7 +90,7 @@ impl Cluster {
     }
 
     /// Adds this node's fencing token to an interest update. Returns whether the entry must be kept even if the link is full.
-    pub(crate) fn stamp_entry(&mut self, entry: &mut RingMessage) -> bool {
+    pub(in crate::engine::cluster) fn stamp_entry(&mut self, entry: &mut RingMessage) -> bool {
         if let RingMessage::Rpc(rpc) = entry {
             return matches!(rpc.rpc, Rpc::Picked(_));
         }
@@ -101,7 +109,11 @@ impl Cluster {
     }
 
     /// Completes a local shard's request once all live nodes have the filters that this shard owns.
-    pub(crate) fn begin_stored_barrier(&mut self, from: ShardId, id: RequestId) {
+    pub(in crate::engine::cluster) fn begin_stored_barrier(
+        &mut self,
+        from: ShardId,
+        id: RequestId,
+    ) {
         self.replication().readiness.enqueue(from, id);
     }
 

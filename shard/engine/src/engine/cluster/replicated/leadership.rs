@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_link::link::{DelayedFull, Rpc};
 use shard_replication::{PartitionId, PartitionMap, StoreEvent, StoreRequest};
-use store_model::{Event, Number, StoredSession};
+use store_model::{Event, StoredSession};
 use wire_message::{FilterTarget, Instant};
 use wire_mqtt::ReasonCode;
 
@@ -127,7 +127,12 @@ impl Engine {
 
     /// Passes an event of the local store to the replicas.
     #[inline(never)]
-    pub(crate) fn handle_replica_store(&mut self, event: Event, now: Instant, out: &mut Outputs) {
+    pub(in crate::engine::cluster) fn handle_replica_store(
+        &mut self,
+        event: Event,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
         let state = self.cluster.replication();
         if let (Some(unloading), Event::Answer(..)) = (&mut state.unloading, &event) {
             return unloading.defer_answer(event);
@@ -142,6 +147,10 @@ impl Engine {
         }
         while let Some(event) = self.cluster.replication().store.poll() {
             match event {
+                StoreEvent::Journal(Event::Space(space)) => {
+                    let pressure = self.cluster.replication().report_pressure(space.pressure);
+                    self.set_disk_pressure(pressure, out);
+                }
                 StoreEvent::Journal(event) => self.handle_journal_event(event, now, out),
                 StoreEvent::Leading(partition) => {
                     let journal = self.clients.store.journal_mut();
@@ -316,22 +325,6 @@ impl Engine {
         }
     }
 
-    /// Withdraws the interest of an ended subscription, after the commit if it is replicated.
-    pub(crate) fn withdraw_ended(
-        &mut self,
-        session: SessionKey,
-        interested: Interested,
-        out: &mut Outputs,
-    ) {
-        if let Some(state) = &mut self.cluster.replicated
-            && let Some(partition) = self.clients.stored(session).and_then(Number::partition)
-        {
-            state.withdrawals.push(PartitionId(partition), interested);
-        } else {
-            self.interest_handler().withdraw(&interested, out);
-        }
-    }
-
     /// Withdraws the interest of lost partitions at once, so that no member of theirs is picked here in the new epoch.
     pub(super) fn withdraw_lost(&mut self, lost: &BTreeSet<PartitionId>, out: &mut Outputs) {
         for interested in self.cluster.replication().withdrawals.take_lost(lost) {
@@ -346,7 +339,12 @@ impl Engine {
         }
     }
 
-    pub(crate) fn end_stored_barrier(&mut self, id: RequestId, now: Instant, out: &mut Outputs) {
+    pub(in crate::engine::cluster) fn end_stored_barrier(
+        &mut self,
+        id: RequestId,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
         let request = self.rings.requests_mut().take(id);
         self.complete_request(request, now, out);
     }
@@ -450,4 +448,11 @@ fn has_node_from_other_map(before: &PartitionMap, after: &PartitionMap) -> bool 
             .registration(it.member.node)
             .is_none_or(|old| old.start() != it.start())
     })
+}
+
+impl Replicated {
+    /// Withdraws the filter of a replicated session's subscription once its end is committed.
+    pub(crate) fn withdraw_after_commit(&mut self, partition: u16, interested: Interested) {
+        self.withdrawals.push(PartitionId(partition), interested);
+    }
 }

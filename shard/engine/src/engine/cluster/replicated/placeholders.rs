@@ -15,12 +15,6 @@ use super::view::View;
 use crate::engine::publish::Scope;
 use crate::interface::{InterestOptions, Interested};
 
-/// Whether a group is reserved for placeholders. No client joins it, and no message is sent to it.
-#[inline]
-pub(crate) fn is_placeholder(group: &str) -> bool {
-    group.starts_with(PREFIX)
-}
-
 /// The placeholders that this shard has announced: at most one for each stored subscription.
 #[derive(Debug, Default)]
 pub(super) struct Placeholders {

@@ -18,14 +18,25 @@ use super::limits::CLAIM_REPORTS_PER_TICK_MAX;
 use super::readiness::Stage;
 use crate::clients::Wait;
 use crate::engine::Engine;
-use crate::engine::cluster::Cluster;
 use crate::engine::receive::Step;
 use crate::interface::{CopyOutcome, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 
 impl Replicated {
+    /// The partition of a copied session, if this shard can write it.
+    pub(crate) fn admit_copy(&self, client: &str, hash: u64) -> Result<u16, CopyOutcome> {
+        let partition = self.partition_of(client);
+        if !self.serves(partition) {
+            return Err(CopyOutcome::Elsewhere);
+        }
+        if self.claims.number_of(hash).is_some() {
+            return Err(CopyOutcome::Kept);
+        }
+        Ok(partition.0)
+    }
+
     /// Whether this shard leads a partition, and its sessions' filters have been in force since. A change of other leaders does not matter.
-    pub(super) fn serves(&self, partition: PartitionId) -> bool {
+    pub(crate) fn serves(&self, partition: PartitionId) -> bool {
         self.store.is_loaded(partition)
             && (self.readiness.stage() == Stage::Routing || self.has_routed_to(partition))
             && !self.absence.is_isolated()
@@ -56,30 +67,9 @@ impl Replicated {
     }
 }
 
-impl Cluster {
-    /// The partition of a copied session, if sessions are replicated. This shard must lead it, and no clean connection may hold the ID.
-    pub(crate) fn partition_for_copy(
-        &self,
-        client: &str,
-        hash: u64,
-    ) -> Result<Option<u16>, CopyOutcome> {
-        let Some(state) = &self.replicated else {
-            return Ok(None);
-        };
-        let partition = state.partition_of(client);
-        if !state.serves(partition) {
-            return Err(CopyOutcome::Elsewhere);
-        }
-        if state.claims.number_of(hash).is_some() {
-            return Err(CopyOutcome::Kept);
-        }
-        Ok(Some(partition.0))
-    }
-}
-
 impl Engine {
     /// Moves, proxies or parks a CONNECT that cannot run on this shard now.
-    pub(crate) fn place_connect(
+    pub(in crate::engine::cluster) fn place_connect(
         &mut self,
         key: ConnectionKey,
         client: &ClientId,
@@ -175,7 +165,7 @@ impl Engine {
     }
 
     /// Takes the client ID for an authenticated CONNECT. Returns the outcome if that cannot proceed.
-    pub(crate) fn acquire_client_id(
+    pub(in crate::engine::cluster) fn acquire_client_id(
         &mut self,
         key: ConnectionKey,
         client: &ClientId,
@@ -197,7 +187,7 @@ impl Engine {
     }
 
     /// Completes [`Self::acquire_client_id`] for the session of an accepted CONNECT.
-    pub(crate) fn bind_client_id(
+    pub(in crate::engine::cluster) fn bind_client_id(
         &mut self,
         key: ConnectionKey,
         session: SessionKey,
@@ -250,7 +240,7 @@ impl Engine {
         false
     }
 
-    pub(crate) fn release_client_id(
+    pub(in crate::engine::cluster) fn release_client_id(
         &mut self,
         client: &ClientId,
         number: ClaimNumber,

@@ -15,22 +15,20 @@ mod payloads;
 mod proxied;
 mod tunnels;
 
-use core::net::SocketAddr;
 use std::collections::{BTreeMap, VecDeque};
 
 use shard_replication::Channels;
-use shard_session::StreamReport;
-use wire_mqtt::PacketId;
 
 use self::codec::{ListenerIdentity, Request};
 use self::devices::Devices;
 use self::payloads::RecentPayloads;
 use self::proxied::{ClientState, Proxied, Stage};
 use self::tunnels::{Tunnel, Tunnels};
+use super::limits::PROXY_OPEN_GRACE;
 use super::wills::WillId;
 use crate::clients::Clients;
-use crate::engine::StreamInfo;
 use crate::engine::cluster::Cluster;
+use crate::engine::cluster::interface::{ProxiedState, TransportEvent};
 use crate::key::ConnectionKey;
 use crate::settings::ListenerId;
 
@@ -45,31 +43,69 @@ pub(crate) struct Proxy {
     tunnels: Tunnels,
     /// Proxied and tunneled connections that have lost their streams and are still to be ended, each at most once.
     lost: VecDeque<ConnectionKey>,
-    /// Whether the proxy is calling one of the engine's entry points.
-    is_driving: bool,
+}
+
+impl Proxy {
+    #[inline]
+    pub(crate) fn state_of(&self, key: ConnectionKey) -> Option<ProxiedState<'_>> {
+        let proxied = self.proxied.get(&key)?;
+        let streams = proxied.multi_stream.as_deref();
+        let is_connected = proxied.client == ClientState::Connected;
+        Some(ProxiedState {
+            answer_grace: (proxied.stage == Stage::Opening).then_some(PROXY_OPEN_GRACE),
+            stream_info: streams.filter(|_| is_connected).map(|it| it.info),
+            awaited: streams.map(|it| &it.awaited),
+        })
+    }
+
+    pub(crate) fn connected_devices(&self, client: &str) -> Vec<ConnectionKey> {
+        let is_connected = |key: &ConnectionKey| {
+            let proxied = self.proxied.get(key);
+            proxied.is_some_and(|it| it.client == ClientState::Connected)
+        };
+        let keys = self.devices.find(client).iter().copied();
+        keys.filter(is_connected).collect()
+    }
+
+    #[inline]
+    pub(crate) fn is_tunneled(&self, key: ConnectionKey) -> bool {
+        self.tunnels.contains(key)
+    }
+
+    pub(crate) fn tunnel_count(&self) -> usize {
+        self.tunnels.len()
+    }
 }
 
 impl Cluster {
-    /// Reports the end of a connection to its leader, if it was proxied.
-    #[inline]
-    pub(crate) fn forget_proxied(&mut self, key: ConnectionKey) {
-        if let Some((proxy, channels)) = self.proxy_mut()
-            && let Some(proxied) = proxy.proxied.remove(&key)
-        {
+    /// Passes an event to the leader. Returns false if the connection is not proxied.
+    #[cold]
+    pub(in crate::engine::cluster) fn report_transport(
+        &mut self,
+        key: ConnectionKey,
+        event: TransportEvent<'_>,
+        clients: &mut Clients,
+    ) -> bool {
+        let request = match event {
+            TransportEvent::Activity => Request::Activity,
+            TransportEvent::Closed => Request::Closed,
+            TransportEvent::Moved(peer) => Request::Moved(peer),
+            TransportEvent::Recall(id) => Request::Recall(id),
+            TransportEvent::Sent(bytes) => {
+                // The leader knows nothing of the bytes that this shard has queued itself.
+                let connection = clients.connections.get_mut(key);
+                Request::Sent(bytes - connection.map_or(0, |it| core::mem::take(&mut it.unsent)))
+            }
+            TransportEvent::StreamLost(deliveries) => Request::StreamLost(deliveries.to_vec()),
+            TransportEvent::StreamReport(report) => Request::StreamReport(Box::new(report.clone())),
+        };
+        let is_proxied = self.notify_leader(key, &request);
+        if let (TransportEvent::Closed, Some((proxy, _))) = (event, self.proxy_mut()) {
+            proxy.proxied.remove(&key);
             proxy.devices.remove(key);
             proxy.wills.remove(&key);
-            proxied.stream(key).request(&Request::Closed, channels);
         }
-    }
-
-    /// Whether the current entry point was called by the proxy, within another entry point.
-    pub(crate) fn is_driven_by_proxy(&self) -> bool {
-        self.proxy().is_some_and(|proxy| proxy.is_driving)
-    }
-
-    /// The number of connections that other nodes proxy to this shard.
-    pub(crate) fn tunnel_count(&self) -> usize {
-        self.proxy().map_or(0, |proxy| proxy.tunnels.len())
+        is_proxied
     }
 
     #[inline]
@@ -85,63 +121,8 @@ impl Cluster {
 
     /// Whether the connection's session runs on another node.
     #[inline]
-    pub(crate) fn is_proxied(&self, key: ConnectionKey) -> bool {
+    pub(in crate::engine::cluster) fn is_proxied(&self, key: ConnectionKey) -> bool {
         self.proxied(key).is_some()
-    }
-
-    /// The proxied gateway connections whose leader has accepted this client ID.
-    pub(crate) fn proxied_devices(&self, client: &str) -> Vec<ConnectionKey> {
-        let keys = self
-            .proxy()
-            .into_iter()
-            .flat_map(|it| it.devices.find(client))
-            .copied();
-        keys.filter(|key| {
-            self.proxied(*key)
-                .is_some_and(|it| it.client == ClientState::Connected)
-        })
-        .collect()
-    }
-
-    /// Whether a proxied connection waits for the leader to consume its CONNECT.
-    pub(crate) fn is_proxy_opening(&self, key: ConnectionKey) -> bool {
-        self.proxied(key)
-            .is_some_and(|it| it.stage == Stage::Opening)
-    }
-
-    pub(crate) fn forward_activity(&mut self, key: ConnectionKey) {
-        self.notify_leader(key, &Request::Activity);
-    }
-
-    /// Reports a client's new address to the leader. False if it is not proxied.
-    pub(crate) fn forward_move(&mut self, key: ConnectionKey, peer: SocketAddr) -> bool {
-        self.notify_leader(key, &Request::Moved(peer))
-    }
-
-    pub(crate) fn forward_stream_report(&mut self, key: ConnectionKey, report: &StreamReport) {
-        self.notify_leader(key, &Request::StreamReport(Box::new(report.clone())));
-    }
-
-    /// Asks the leader to return a blocked delivery to the in-flight window. False if it is not proxied.
-    pub(crate) fn forward_recall(&mut self, key: ConnectionKey, id: PacketId) -> bool {
-        self.notify_leader(key, &Request::Recall(id))
-    }
-
-    pub(crate) fn forward_stream_lost(&mut self, key: ConnectionKey, deliveries: &[PacketId]) {
-        self.notify_leader(key, &Request::StreamLost(deliveries.to_vec()));
-    }
-
-    /// `Engine::enable_multi_stream` for a proxied connection.
-    pub(crate) fn proxied_stream_info(&self, key: ConnectionKey) -> Option<StreamInfo> {
-        let proxied = self.proxied(key)?;
-        let info = proxied.multi_stream.as_ref()?.info;
-        (proxied.client == ClientState::Connected).then_some(info)
-    }
-
-    /// `Engine::awaits` for a proxied connection.
-    pub(crate) fn proxied_awaits(&self, key: ConnectionKey, id: PacketId) -> bool {
-        let multi_stream = self.proxied(key).and_then(|it| it.multi_stream.as_ref());
-        multi_stream.is_some_and(|it| it.awaited.contains(&id))
     }
 
     /// Sends a request on the connection's stream. False if it is not proxied.
@@ -163,21 +144,14 @@ impl Cluster {
         Some((proxy.proxied.get_mut(&key)?, channels))
     }
 
-    /// Whether the connection came through a channel.
-    #[inline]
-    pub(crate) fn is_tunneled(&self, key: ConnectionKey) -> bool {
-        self.proxy()
-            .is_some_and(|proxy| proxy.tunnels.contains(key))
-    }
-
     /// Whether the cluster has closed or lost the transport of a tunneled connection.
-    pub(crate) fn is_interrupted(&self, key: ConnectionKey) -> bool {
+    pub(in crate::engine::cluster) fn is_interrupted(&self, key: ConnectionKey) -> bool {
         self.proxy()
             .is_some_and(|proxy| proxy.tunnels.is_interrupted(key))
     }
 
     /// Whether `Engine::run_proxy` has something to do.
-    pub(crate) fn has_proxy_work(&self) -> bool {
+    pub(in crate::engine::cluster) fn has_proxy_work(&self) -> bool {
         self.replicated.as_deref().is_some_and(|it| {
             let tunnels = &it.proxy.tunnels;
             !tunnels.ready.is_empty() || tunnels.held.can_flush(&it.channels)

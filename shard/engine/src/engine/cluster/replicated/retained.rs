@@ -159,7 +159,11 @@ impl CopyAnswers {
 impl Cluster {
     /// Requests a second copy of a retained message that has just been written, if it needs one.
     #[inline]
-    pub(crate) fn copy_retained(&mut self, message: &Arc<Message>, journal: &Journal) {
+    pub(in crate::engine::cluster) fn copy_retained(
+        &mut self,
+        message: &Arc<Message>,
+        journal: &Journal,
+    ) {
         if let Some(state) = &mut self.replicated
             && message.qos() != Qos::AtMostOnce
         {

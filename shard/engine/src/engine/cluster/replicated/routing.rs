@@ -104,12 +104,12 @@ fn is_numbered(envelope: &Envelope<'_>) -> bool {
 }
 
 impl Cluster {
-    pub(crate) fn retransmission_routed(&mut self, route: PinnedRoute) {
+    pub(in crate::engine::cluster) fn retransmission_routed(&mut self, route: PinnedRoute) {
         self.replication().producer.set_route(Some(route));
     }
 
     /// Confirms a transmission from another node once `waits` is committed.
-    pub(crate) fn confirm_after(
+    pub(in crate::engine::cluster) fn confirm_after(
         &mut self,
         link: InboundLinkKey,
         tag: DeliveryTag,
@@ -122,7 +122,12 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn handle_confirmation(&mut self, from: Peer, stamp: Stamp, tag: DeliveryTag) {
+    pub(in crate::engine::cluster) fn handle_confirmation(
+        &mut self,
+        from: Peer,
+        stamp: Stamp,
+        tag: DeliveryTag,
+    ) {
         let node = self.members.node_shard(from);
         if let Some(state) = &mut self.replicated {
             state.producer.handle_confirmation(node, stamp, tag);
@@ -133,7 +138,7 @@ impl Cluster {
 impl Engine {
     /// Sends a QoS 1 or 2 message that stored sessions may want. One from another node has a tag already.
     #[inline(never)]
-    pub(crate) fn send_replicated(
+    pub(in crate::engine::cluster) fn send_replicated(
         &mut self,
         envelope: &mut Envelope<'_>,
         plan: RoutePlan<'_>,
@@ -203,7 +208,7 @@ impl Engine {
 
     /// Delivers a transmission on this shard. Each partition gets its writes and the producer's number in one entry.
     #[inline(never)]
-    pub(crate) fn deliver_tagged(
+    pub(in crate::engine::cluster) fn deliver_tagged(
         &mut self,
         envelope: &mut Envelope<'_>,
         matches: &[FilterId],
@@ -286,7 +291,7 @@ impl Engine {
             let picks = targets.picks.iter().filter(|(shard, _)| *shard == to);
             let picks: Vec<_> = picks.map(|(_, pick)| *pick).collect();
             // What is only for the clean sessions of a node is not confirmed.
-            let is_clean = !mode.stored && self.is_node(to);
+            let is_clean = !mode.stored && self.info.is_node(to);
             envelope.tag = Some(if is_clean {
                 DeliveryTag {
                     epochs: tag.epochs.without_leaders(),
@@ -304,7 +309,7 @@ impl Engine {
                 journal.written().0
             } else {
                 let entry = self.forward(to, envelope, mode, picks, out);
-                if self.is_node(to) {
+                if self.info.is_node(to) {
                     Transmission::to_bits(tag.transmission)
                 } else {
                     entry

@@ -15,12 +15,12 @@ use wire_message::{Instant, Message, PublisherId};
 
 use self::copies::{Presence, WillRecord};
 use super::Replicated;
-use super::forwarding::OutboxWriter;
 use super::limits::{WILL_COPIES_PER_RETRY_MAX, WILL_SCAN_PER_TICK_MAX};
 use super::readiness::Stage;
 use crate::clients::{Clients, Session};
 use crate::engine::cluster::Cluster;
 use crate::engine::publish::InternalPublishes;
+use crate::engine::publish::OutboxWriter;
 use crate::interface::Cause;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::rules::Publisher;
@@ -45,7 +45,8 @@ impl Replicated {
     /// Records that the other nodes may have gone on without this one until `now`.
     pub(super) fn note_absence(&mut self, now: Instant) {
         if self.has_will_updates() {
-            self.late_copies.note_absence(&self.producer, now);
+            self.absence.set_end(now);
+            self.late_copies.insert_unconfirmed(&self.producer);
         }
     }
 
@@ -185,7 +186,9 @@ impl ReplicatedWills<'_> {
             state.will_scan.request();
         } else if let Some(will) = clients.sessions.get_mut(key).and_then(Session::will_mut) {
             will.set_copy(NonZeroU64::new(number));
-            state.late_copies.note_copy(id, will.received_at());
+            if state.absence.has_ended_after(will.received_at()) {
+                state.late_copies.insert(id);
+            }
             clients.drop_will_record(key);
         }
     }

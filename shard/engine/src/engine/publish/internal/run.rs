@@ -11,7 +11,8 @@ use super::Ready;
 use super::group_routes::Found;
 use crate::clients::{TimerId, describe};
 use crate::engine::Engine;
-use crate::engine::cluster::OutboxRecord;
+use crate::engine::cluster::ShardEvent;
+use crate::engine::publish::OutboxRecord;
 use crate::engine::publish::job::Job;
 use crate::engine::publish::route::{Routed, Scope};
 use crate::engine::publish::rules::client_of;
@@ -35,12 +36,12 @@ impl Engine {
             };
             match work {
                 Ready::Connection(key) => self.will_handler().resume_behind_will(key, out),
-                Ready::InboundLink(key) => self.run_inbound_link(key, now, out),
+                Ready::InboundLink(key) => self.shard_event(ShardEvent::LinkReady(key), now, out),
                 Ready::Streams => self.run_streams(now, out),
                 Ready::Item(key) => {
                     self.run_item(key, now, out);
                     if self.clients.cluster.has_outbox() {
-                        self.outbox_writer().advance_outbox();
+                        self.shard_event(ShardEvent::OutboxMoved, now, out);
                     }
                 }
             }
@@ -66,7 +67,7 @@ impl Engine {
     }
 
     fn run_item(&mut self, key: InternalKey, now: Instant, out: &mut Outputs) {
-        if self.is_warming_up(now) {
+        if self.cluster.is_warming_up(now) {
             return self.internal.blocked.push(Ready::Item(key));
         }
         let Some(item) = self.internal.items.get_mut(key) else {
@@ -224,10 +225,10 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        if !self.cluster.admits_addressed() {
-            self.internal.blocked.push(Ready::Item(key));
-        } else if let Some(item) = self.internal.finish(key) {
-            let waits = self.send_assigned(record, message, now, out);
+        let Some(waits) = self.send_to_member(record, message, now, out) else {
+            return self.internal.blocked.push(Ready::Item(key));
+        };
+        if let Some(item) = self.internal.finish(key) {
             self.clients.write_after(waits, item.after);
         }
     }

@@ -5,6 +5,7 @@ use wire_message::{ShardId, TopicName};
 
 use crate::clients::Wait;
 use crate::engine::Engine;
+use crate::engine::cluster::ShardEvent;
 use crate::interface::{Outputs, RingMessage};
 use crate::key::ConnectionKey;
 use crate::routing::{PinnedRoute, Request, Resolving, RouteWaiter};
@@ -135,10 +136,14 @@ impl Engine {
                 self.internal.group_routed(group, serial, pinned);
             }
             RouteWaiter::InboundLink(key) => {
-                self.inbound_routed(key, Box::new(pinned.pending.clone()));
+                self.shard_event(ShardEvent::LinkRouted(key, pinned), self.clients.now, out);
             }
             RouteWaiter::Internal(key) => self.item_routed(key, Box::new(pinned.clone())),
-            RouteWaiter::Retransmission => self.cluster.retransmission_routed(pinned.clone()),
+            RouteWaiter::Retransmission => self.shard_event(
+                ShardEvent::RetransmissionRouted(pinned),
+                self.clients.now,
+                out,
+            ),
         }
     }
 }

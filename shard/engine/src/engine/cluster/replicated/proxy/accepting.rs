@@ -13,6 +13,7 @@ use super::proxied::{ClientState, MultiStream, Proxied, Stage, has_normal_discon
 use crate::access::TransportInfo;
 use crate::clients::{Clients, Wait};
 use crate::engine::Engine;
+use crate::engine::cluster::TransportEvent;
 use crate::engine::cluster::replicated::wills::WillUpdate;
 use crate::engine::receive::Step;
 use crate::interface::{MemoryPressure, Next, Output, Outputs};
@@ -24,7 +25,7 @@ const FIXED_HEADER_BYTES: usize = 5;
 
 impl Engine {
     /// Parks a CONNECT, which [`Self::send_proxy_open`] then copies to the leader of `partition`.
-    pub(crate) fn open_proxy(
+    pub(in crate::engine::cluster) fn open_proxy(
         &mut self,
         key: ConnectionKey,
         client: &ClientId,
@@ -44,22 +45,22 @@ impl Engine {
         Step::Parked
     }
 
-    /// Opens the stream if `packet` was just parked by [`Self::open_proxy`].
+    /// Opens the stream if `packet` was just parked by [`Self::open_proxy`]. Returns the outcome if the CONNECT is refused instead.
     #[inline(never)]
-    pub(crate) fn send_proxy_open(
+    pub(in crate::engine::cluster) fn send_proxy_open(
         &mut self,
         key: ConnectionKey,
         packet: &[u8],
         now: Instant,
         out: &mut Outputs,
-    ) -> Step {
+    ) -> Option<Step> {
         if let Some(replicated) = self.cluster.replicated.as_deref_mut()
             && let Some(proxied) = replicated.proxy.proxied.get_mut(&key)
             && proxied.stage == Stage::New
         {
             let Some(open) = describe(&self.clients, key, proxied.partition, packet) else {
                 let why = "enhanced authentication cannot continue on the session's leader";
-                return self.refuse_unavailable(key, why, now, out);
+                return Some(self.refuse_unavailable(key, why, now, out));
             };
             proxied.stage = Stage::Opening;
             // Level 1 only: 0.3.0 does not know the frame with the address.
@@ -70,12 +71,12 @@ impl Engine {
             let open = Request::Open(Box::new(open), local);
             proxied.stream(key).request(&open, &mut replicated.channels);
         }
-        Step::Parked
+        None
     }
 
     /// Forwards packets from the start of `bytes` and gives their size, or what the driver does next.
     #[inline(never)]
-    pub(crate) fn forward_packets(
+    pub(in crate::engine::cluster) fn forward_packets(
         &mut self,
         key: ConnectionKey,
         bytes: &[u8],
@@ -130,17 +131,8 @@ impl Engine {
         Ok(packets.len())
     }
 
-    /// Tells the session's leader how many of its bytes were sent to the client: `bytes` minus
-    /// those that this shard queued itself. False if the connection is not proxied.
-    #[cold]
-    pub(crate) fn forward_sent(&mut self, key: ConnectionKey, bytes: u32) -> bool {
-        let connection = self.clients.connections.get_mut(key);
-        let own = connection.map_or(0, |it| core::mem::take(&mut it.unsent));
-        self.cluster.notify_leader(key, &Request::Sent(bytes - own))
-    }
-
     /// Closes a connection if it is proxied: with 0x88 before CONNACK, and with `reason` after it.
-    pub(crate) fn end_proxied(
+    pub(in crate::engine::cluster) fn end_proxied(
         &mut self,
         key: ConnectionKey,
         reason: ReasonCode,
@@ -232,7 +224,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        self.cluster.forget_proxied(key);
+        self.forward_event(key, TransportEvent::Closed);
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
         };
@@ -257,7 +249,7 @@ impl Engine {
     }
 
     /// Ends the connections that this shard proxies to the former leaders of partitions.
-    pub(crate) fn proxy_leaders_deposed(
+    pub(in crate::engine::cluster) fn proxy_leaders_deposed(
         &mut self,
         moved: &BTreeSet<PartitionId>,
         now: Instant,

@@ -22,7 +22,7 @@ use crate::routing::index;
 
 impl Engine {
     /// Returns a CONNECT to the accepting shard, because its session belongs to another partition.
-    pub(crate) fn redirect_tunneled(
+    pub(in crate::engine::cluster) fn redirect_tunneled(
         &mut self,
         key: ConnectionKey,
         partition: PartitionId,
@@ -41,7 +41,7 @@ impl Engine {
     }
 
     /// Sends held output, and feeds the tunneled connections that were resumed or had used up their budget.
-    pub(crate) fn run_proxy(&mut self, now: Instant, out: &mut Outputs) {
+    pub(in crate::engine::cluster) fn run_proxy(&mut self, now: Instant, out: &mut Outputs) {
         let Some((proxy, channels)) = self.cluster.proxy_mut() else {
             return;
         };
@@ -230,13 +230,9 @@ impl Engine {
 
     /// Calls an entry point as a driver would.
     fn drive<R>(&mut self, call: impl FnOnce(&mut Self) -> R) -> R {
-        if let Some((proxy, _)) = self.cluster.proxy_mut() {
-            proxy.is_driving = true;
-        }
+        self.is_nested_call = true;
         let result = call(self);
-        if let Some((proxy, _)) = self.cluster.proxy_mut() {
-            proxy.is_driving = false;
-        }
+        self.is_nested_call = false;
         result
     }
 
@@ -250,7 +246,7 @@ impl Engine {
     }
 
     /// Handles a frame. One for a stream that has ended is ignored.
-    pub(crate) fn proxy_frame(
+    pub(in crate::engine::cluster) fn proxy_frame(
         &mut self,
         from: Endpoint,
         mut frame: Bytes,
@@ -272,7 +268,12 @@ impl Engine {
     }
 
     /// Ends all streams of a channel, in both directions.
-    pub(crate) fn proxy_channel_closed(&mut self, to: Endpoint, now: Instant, out: &mut Outputs) {
+    pub(in crate::engine::cluster) fn proxy_channel_closed(
+        &mut self,
+        to: Endpoint,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
         if let Some((proxy, _)) = self.cluster.proxy_mut() {
             proxy.lost.extend(proxy.tunnels.detach_channel(to));
         }
@@ -280,7 +281,7 @@ impl Engine {
     }
 
     /// Ends the next batch of connections that have lost their streams.
-    pub(crate) fn end_lost_streams(&mut self, now: Instant, out: &mut Outputs) {
+    pub(in crate::engine::cluster) fn end_lost_streams(&mut self, now: Instant, out: &mut Outputs) {
         for _ in 0..DRAINED_PER_TURN_MAX {
             let proxy = self.cluster.proxy_mut();
             let Some(key) = proxy.and_then(|(it, _)| it.lost.pop_front()) else {

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 
 use cluster_link::link::QueuePosition;
 use shard_replication::{Claim, ClaimNumber};
-use wire_message::Instant;
 
 use super::update::{WillId, WillUpdate};
 use crate::engine::cluster::replicated::producer::Producer;
@@ -18,20 +17,15 @@ pub(crate) struct LateCopies {
     claims: BTreeMap<u64, ClaimNumber>,
     /// The producer's messages before this one have been examined.
     examined: QueuePosition,
-    absent_until: Instant,
 }
 
 impl LateCopies {
-    /// Records a new copy, which is late if it had to wait throughout an absence.
-    pub(super) fn note_copy(&mut self, id: WillId, connected_at: Instant) {
-        if connected_at < self.absent_until {
-            self.claims.insert(id.client, ClaimNumber(id.number));
-        }
+    pub(super) fn insert(&mut self, id: WillId) {
+        self.claims.insert(id.client, ClaimNumber(id.number));
     }
 
-    /// Records that the shard has been paused, cut off or marked as failed until `now`.
-    pub(super) fn note_absence(&mut self, producer: &Producer, now: Instant) {
-        self.absent_until = now;
+    /// Records the copies that are unconfirmed at the end of an absence.
+    pub(super) fn insert_unconfirmed(&mut self, producer: &Producer) {
         for message in producer.will_updates_from(&mut self.examined) {
             if let Some(WillUpdate::Copy(id, ..)) = WillUpdate::decode(message) {
                 self.claims.insert(id.client, ClaimNumber(id.number));

@@ -3,8 +3,8 @@
 use shard_topics::{GroupRoute, Lookup, PendingRoute, Route, TopicKey};
 use wire_message::{Instant, ShardSet};
 
-use super::{Routed, Scope};
 use crate::engine::Engine;
+use crate::engine::publish::{Routed, Scope};
 use crate::interface::Outputs;
 use crate::routing::Envelope;
 
@@ -21,7 +21,7 @@ impl Engine {
     /// Routes a message to all its destinations on this node or to none.
     ///
     /// `pinned` is the result of a route query for this message.
-    pub(crate) fn route_locally(
+    pub(in crate::engine::cluster) fn route_locally(
         &mut self,
         envelope: &mut Envelope<'_>,
         pinned: Option<&PendingRoute>,
