@@ -128,3 +128,26 @@ def test_a_node_gets_its_id_its_map_and_its_bans_back(start, tmp_path, idle):
     assert all(it in node.log() for it in ("node_id_damaged", "config_log_damaged", "database_damaged"))
     assert (data / "node").read_text().split()[0] == identity.split()[0]
     wait_until_replicated(nodes)
+
+
+@pytest.mark.parametrize("shards", [(1, 2, 1), (2,)], ids=["replicated", "last_copy"])
+def test_a_changed_map_id_neither_loses_nor_repeats_messages(start, tmp_path, idle, shards):
+    nodes = form(start, tmp_path, idle, SMALL, shards=shards)
+    node = nodes[-1]
+    fill_and_kill(nodes, [node])
+    file = node.folder / "data/partition-map-id"
+    intact = file.read_text()
+    file.write_text(intact.replace('"created_ms":1', '"created_ms":2'))
+    queued = DEVICES
+    if len(nodes) > 1:
+        queued = DEVICES[1:]
+        assert collect(nodes[0], DEVICES[0], EACH) == payloads(DEVICES[0])
+    start_all([node])
+    until(lambda: file.read_text() == intact, "the node follows the map again", 60, 0.2)
+    until(lambda: not any(node.folder.glob("data/imports/*")), "the copy is merged", 60, 0.2)
+    wait_until_replicated(nodes)
+    assert "map_id_damaged" in node.log()
+    node.client("p").publish_many((device, "last") for device in DEVICES)
+    for device in DEVICES:
+        expected = (payloads(device) if device in queued else []) + ["last"]
+        assert collect(node, device, len(expected)) == expected

@@ -2,7 +2,7 @@
 //! Raft group.
 
 use core::time::Duration;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::{fs, io};
@@ -43,12 +43,8 @@ impl MapFollower {
         imports: Imports,
     ) -> io::Result<Self> {
         let file = start.map_id.clone();
-        let read =
-            spawn_blocking(move || store.has_partitions().then(|| fs::read(file)).transpose());
-        let id: Option<MapId> = read
-            .await??
-            .map(|it| serde_json::from_slice(&it))
-            .transpose()?;
+        let read = move || store.has_partitions().then(|| load_id(&file)).transpose();
+        let id = spawn_blocking(read).await??;
         let registration = Registration {
             member: Member {
                 node: start.node,
@@ -121,17 +117,21 @@ impl MapFollower {
         nodes: &Nodes,
     ) -> io::Result<()> {
         self.check(&next.map, nodes)?;
-        let (id, _) = self.state();
+        let (id, own) = self.state();
         if id != Some(next.id) {
             let parent = next.parent.as_ref().filter(|it| Some(it.id) == id);
             let has_survived =
                 parent.is_some_and(|it| it.survivors.contains(&nodes.own.node.to_string()));
             if id.is_some() && !has_survived {
-                let source = id.filter(|_| parent.is_none_or(|it| !it.is_lossless));
+                let source = if id == Some(MapId::UNKNOWN) && was_member(&next.map, own.member) {
+                    Some(next.id)
+                } else {
+                    id.filter(|_| parent.is_none_or(|it| !it.is_lossless))
+                };
                 return self.leave(last.as_deref(), source, nodes).await;
             }
             // Before any shard writes under the map.
-            let (file, content) = (self.file.clone(), serde_json::to_vec(&next.id)?);
+            let (file, content) = (self.file.clone(), next.id.to_file()?);
             spawn_blocking(move || write_private(&file, &content)).await??;
             self.state.send_modify(|(id, _)| *id = Some(next.id));
         }
@@ -184,6 +184,35 @@ impl MapFollower {
         self.state.send_replace((None, own));
         Ok(())
     }
+}
+
+/// The ID of the map that the stored partitions belong to. If it is unknown, they are set aside and copied again.
+fn load_id(file: &Path) -> io::Result<MapId> {
+    let content = match fs::read(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        read => read?,
+    };
+    let Some(id) = MapId::from_file(&content) else {
+        warn!(
+            code = "map_id_damaged",
+            file = %file.display(),
+            "The file with the partition map's ID is damaged, so the partitions are copied again"
+        );
+        return Ok(MapId::UNKNOWN);
+    };
+    // Versions up to 0.5.0 write no checksum.
+    let checked = id.to_file()?;
+    if checked != content {
+        write_private(file, &checked)?;
+    }
+    Ok(id)
+}
+
+/// Whether an earlier process of this node has served under the map, so that its stored partitions belong to it.
+fn was_member(map: &PartitionMap, own: Member) -> bool {
+    let registered = map.registration(own.node);
+    registered.is_some_and(|it| it.member.incarnation < own.incarnation)
+        && !map.importing().any(|it| it == own.node)
 }
 
 /// Logs that a map has too few partitions, unless the one before it had too few as well.
