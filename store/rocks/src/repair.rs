@@ -147,7 +147,7 @@ fn repair_store(
     let mut damage = Vec::new();
     let scratch = recover(records, &work, options, &mut damage)?;
     let replicated = has_replicated(&scratch)?
-        .then(|| scratch.move_partitions(map, to))
+        .then(|| scratch.move_partitions(map, !damage.is_empty(), to))
         .transpose()?;
     restore_meta(&scratch)?;
     let archive = work.join("archive");

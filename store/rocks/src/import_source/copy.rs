@@ -67,20 +67,22 @@ impl Database {
             self.write_synced(&group).map_err(io::Error::other)?;
         }
         if self.has_lost_data() {
-            self.move_partitions(read_map_id(data_dir).as_deref(), data_dir)?;
+            let is_incomplete = partitions::is_incomplete(self.path());
+            self.move_partitions(read_map_id(data_dir).as_deref(), is_incomplete, data_dir)?;
             partitions::clear_lost(self.path())?;
         }
         Ok(())
     }
 
-    /// Moves all partitions into a source in `data_dir`.
+    /// Moves all partitions into a source in `data_dir`. If it `is_incomplete`, any record may be missing.
     pub(crate) fn move_partitions(
         &self,
         map: Option<&[u8]>,
+        is_incomplete: bool,
         data_dir: &Path,
     ) -> io::Result<Counts> {
         let counts = write_source(data_dir, |emit| {
-            if partitions::is_incomplete(self.path()) {
+            if is_incomplete {
                 emit(&[INCOMPLETE_KEY], &[1])?;
             }
             copy_partitions(&View::of(self), map, emit)

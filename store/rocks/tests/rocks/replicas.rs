@@ -10,6 +10,7 @@ use store_model::{
 };
 use store_rocks::{
     Database, ImportSource, OpenError, Opened, Settings, check, damage_found_at, damage_reports,
+    repair,
 };
 use tempfile::TempDir;
 use wire_message::Seed;
@@ -158,6 +159,18 @@ fn a_copy_with_a_gap_hides_no_message_of_another_copy() {
     });
     assert!(copies[0].len() < ENTRIES);
     assert_eq!(admitted, [copies[0].len(), ENTRIES, 0]);
+}
+
+#[test]
+fn a_repaired_copy_is_incomplete_if_it_was_damaged() {
+    for sector in [Some(10), None] {
+        let folder = data_dir();
+        sector.and_then(|sector| zero_sector(folder.path(), Family::Queue, sector));
+        let to = folder.path().join("repaired");
+        repair(&folder.path().join("store"), None, &to, OPTIONS).expect("it can be read");
+        let source = ImportSource::open(&ImportSource::list(&to).unwrap()[0]).unwrap();
+        assert_eq!(source.is_incomplete(), sector.is_some());
+    }
 }
 
 #[test]
