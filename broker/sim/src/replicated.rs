@@ -17,6 +17,7 @@
 //! | --- | --- |
 //! | `acknowledged` | An acknowledged message reaches each stored subscription that was in force. |
 //! | `ordered` | Those messages first arrive in their publisher's order, but QoS 2 may overtake QoS 1. |
+//! | `void` | In runs with commands: what a failed node has not acknowledged never follows a later publish of the same client. |
 //! | `wills` | A due will reaches each stored subscription that was in force before its connection ended, and a withdrawn one reaches none. |
 //! | `shared` | An acknowledged message reaches one of the two stored members of a shared subscription. |
 //! | `once_per_group` | The members of a shared subscription together get a QoS 2 message once. |
@@ -38,7 +39,7 @@
 //! | `presence` | A device that is gone gets its will, also with a clean session on a lost node. One that returns in time or has sent DISCONNECT gets none. In the end, the retained status of a connected device is not its will. |
 //! | `balance` | No node discards a message for a reason that the scenario rules out. |
 //! | `balanced` | In a quarter of the runs, which are extended for this check: the balancer evens out the map. |
-//! | `latency` | In runs with clean traffic: a message between clean sessions on healthy nodes arrives within 400 ms, also during a failover. |
+//! | `latency` | In runs with clean traffic: a message between clean sessions on healthy nodes arrives within 400 ms, also during a failover. Exempt: what a node holds after its own long pause. |
 //! | `once` | A clean session gets no duplicate of a message that was sent once. |
 //! | `exactly_once` | No session gets a QoS 2 message or a will twice. |
 
@@ -46,6 +47,7 @@ mod action;
 mod backlog;
 mod balance;
 mod client;
+mod commands;
 mod consensus;
 mod context;
 mod defect;

@@ -41,6 +41,8 @@ fn part(part: u64) {
             ("clean wills", run.stats.clean_wills),
             ("roamed", run.stats.roamed),
             ("disk losses", run.stats.disk_losses),
+            ("damaged stores", run.stats.damaged_stores),
+            ("void publishes", run.stats.void_publishes),
             ("forgotten", run.stats.forgotten),
             ("proxied", run.stats.proxied),
             ("resumed", run.stats.resumed),

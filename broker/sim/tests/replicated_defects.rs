@@ -33,6 +33,7 @@ macro_rules! defects {
 
 defects! {
     lost_buffer_entries_are_detected: BufferEntriesLost by "buffered" "the target",
+    a_damaged_replica_that_stays_in_sync_is_detected: DamageUnreported by "replicas" "in-sync replica",
     an_early_delayed_message_is_detected: DelayedEarly by "delayed" "is early",
     a_lost_delayed_message_is_detected: DelayedLost by "delayed" "misses",
     a_false_will_is_detected: DisconnectLost by "wills" "withdrawn",
@@ -49,6 +50,7 @@ defects! {
     a_leader_that_stays_with_a_hung_disk_is_detected: StallsUnreported by "progress" "no progress",
     a_gap_in_a_stream_is_detected: StreamRecordLost by "reader" "in place of",
     a_lost_subscription_is_detected: SubscriptionsLost by "copies" "without two copies",
+    a_late_publish_of_a_failed_node_is_detected: VoidPublishRepeated by "void" "arrives after",
     the_will_of_a_returning_device_is_detected: WillGraceIgnored by "presence" "returned in time",
     a_lost_will_is_detected: WillLost by "wills" "misses",
     a_will_that_is_lost_with_its_node_is_detected: WillUpdatesLost by "presence" "is missing",

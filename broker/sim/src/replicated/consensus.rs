@@ -23,6 +23,8 @@ pub(super) struct Consensus {
     pub(super) cut_until: Vec<Instant>,
     /// Nodes whose disk is lost, and when the operator starts to remove each.
     pub(super) lost: BTreeMap<NodeId, Instant>,
+    /// The first process of a node after each damage to its store.
+    pub(super) damaged: Vec<Member>,
     cores: usize,
     leader: Option<(Process, Controller)>,
     balancer: Balancer,
@@ -63,6 +65,7 @@ impl Consensus {
             maps: vec![Arc::new(map)],
             cut_until: vec![Instant::ZERO; machines],
             lost: BTreeMap::new(),
+            damaged: Vec::new(),
             cores: context.cores,
             leader: None,
             balancer: Balancer::new(FAILOVER_TIMEOUT),
@@ -78,11 +81,16 @@ impl Consensus {
 
     /// Whether every partition has all its replicas in sync, on disks that exist.
     pub(super) fn is_fully_replicated(&self) -> bool {
-        self.map().partitions().all(|(_, it)| {
-            it.isr.len() >= REPLICAS
-                && it.isr == it.replicas
-                && !it.isr.iter().any(|node| self.lost.contains_key(node))
-        })
+        let is_declared = |it: &Member| {
+            let registered = self.map().registration(it.node);
+            registered.is_none_or(|known| known.member.incarnation >= it.incarnation)
+        };
+        self.damaged.iter().all(is_declared)
+            && self.map().partitions().all(|(_, it)| {
+                it.isr.len() >= REPLICAS
+                    && it.isr == it.replicas
+                    && !it.isr.iter().any(|node| self.lost.contains_key(node))
+            })
     }
 
     fn can_reach(&self, from: Process, to: Process, network: &Network, now: Instant) -> bool {
@@ -125,6 +133,7 @@ impl Consensus {
     pub(super) fn heartbeat(
         &mut self,
         member: Member,
+        lost_data: bool,
         unreachable: BTreeSet<NodeId>,
         health: Health,
         now: Instant,
@@ -132,7 +141,10 @@ impl Consensus {
         let is_failed = self.map().live_node(member.node).is_none();
         let (_, controller) = self.leader.as_mut()?;
         let heartbeat = Heartbeat {
-            registration: registration(member, self.cores),
+            registration: Registration {
+                lost_data,
+                ..registration(member, self.cores)
+            },
             store_failed: false,
             stopping: false,
             release_rate: 0,

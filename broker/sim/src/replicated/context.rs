@@ -57,6 +57,10 @@ pub struct ReplicatedStats {
     pub disconnects_in_moves: u64,
     /// Disks lost.
     pub disk_losses: u64,
+    /// Stores that were damaged, and refilled under the same node ID.
+    pub damaged_stores: u64,
+    /// Commands that were unacknowledged when their node was marked as failed.
+    pub void_publishes: u64,
     /// Nodes that gossip forgot.
     pub forgotten: u64,
     /// Connections whose session ran on another node.
@@ -226,6 +230,11 @@ impl Context {
     pub(super) fn has_healthy_majority(&self) -> bool {
         self.permanent
             .is_some_and(|it| it != PermanentFault::SlowCluster)
+    }
+
+    /// Whether the run has the publishers that check the order after an absence.
+    pub(super) const fn sends_commands(&self) -> bool {
+        !self.has_clean_traffic && self.permanent.is_none()
     }
 
     pub(super) fn has_qos2(&self) -> bool {

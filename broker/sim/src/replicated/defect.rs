@@ -17,6 +17,8 @@ const PAST: UnixMillis = UnixMillis(1_000_000);
 pub enum ReplicatedDefect {
     /// An action overlooks the buffer entries that a new leader has inherited.
     BufferEntriesLost,
+    /// A node whose store was damaged does not declare that it has lost data.
+    DamageUnreported,
     /// A new leader loads delayed messages with an earlier time.
     DelayedEarly,
     /// A new leader does not load delayed messages.
@@ -49,6 +51,8 @@ pub enum ReplicatedDefect {
     StreamRecordLost,
     /// A new leader does not load subscriptions.
     SubscriptionsLost,
+    /// A publish that a failed node has not acknowledged is sent again after later ones.
+    VoidPublishRepeated,
     /// Wills have no grace period.
     WillGraceIgnored,
     /// A new leader does not load wills.
@@ -59,8 +63,9 @@ pub enum ReplicatedDefect {
 
 impl ReplicatedDefect {
     /// Every defect.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 22] = [
         Self::BufferEntriesLost,
+        Self::DamageUnreported,
         Self::DelayedEarly,
         Self::DelayedLost,
         Self::DisconnectLost,
@@ -77,6 +82,7 @@ impl ReplicatedDefect {
         Self::StallsUnreported,
         Self::StreamRecordLost,
         Self::SubscriptionsLost,
+        Self::VoidPublishRepeated,
         Self::WillGraceIgnored,
         Self::WillLost,
         Self::WillUpdatesLost,
@@ -99,11 +105,13 @@ impl ReplicatedDefect {
                 context.permanent == Some(PermanentFault::HungDisk)
             }
             Self::WillUpdatesLost => context.will_grace_s > 0,
+            Self::VoidPublishRepeated => context.sends_commands(),
             Self::LinksBlocked => context.has_clean_traffic,
             Self::QueueBacklogLost | Self::QueueLimited | Self::StreamRecordLost => {
                 context.has_streams
             }
-            Self::DelayedEarly
+            Self::DamageUnreported
+            | Self::DelayedEarly
             | Self::DelayedLost
             | Self::GroupEntriesLost
             | Self::RetainedCopyLost

@@ -49,6 +49,8 @@ enum Fault {
     /// A node loses only its consensus traffic.
     ConsensusCut,
     Crash,
+    /// A node finds its store damaged, and restarts without any record.
+    Damage,
     DiskLoss,
     Isolation,
     Pause,
@@ -64,10 +66,11 @@ enum Fault {
 }
 
 /// The faults and their weights.
-const FAULTS: [(Fault, usize); 14] = [
+const FAULTS: [(Fault, usize); 15] = [
     (Fault::BrokenPair, 2),
     (Fault::ConsensusCut, 4),
     (Fault::Crash, 2),
+    (Fault::Damage, 3),
     (Fault::DiskLoss, 3),
     (Fault::Isolation, 4),
     (Fault::Pause, 2),
@@ -177,7 +180,8 @@ impl World {
         let faults = FAULTS
             .into_iter()
             .flat_map(|(fault, weight)| core::iter::repeat_n(fault, weight));
-        let possible = faults.filter(|it| *it != Fault::DiskLoss || self.may_lose_disk);
+        let possible = faults
+            .filter(|it| self.may_lose_disk || !matches!(it, Fault::Damage | Fault::DiskLoss));
         let fault = context.rng.pick(&possible.collect::<Vec<_>>());
         let until = match fault {
             Fault::QuickRestart => context.after(1, 30),
@@ -187,6 +191,7 @@ impl World {
             Fault::ConsensusCut | Fault::Isolation => context.after(900, 4500),
             Fault::BrokenPair
             | Fault::Crash
+            | Fault::Damage
             | Fault::DiskLoss
             | Fault::Pause
             | Fault::Reset
@@ -243,6 +248,7 @@ impl World {
             (Fault::BrokenPair, _) => self.network.cut(target, other, until),
             (Fault::ConsensusCut, _) => self.consensus.cut_until[target] = until,
             (Fault::Crash | Fault::QuickRestart, _) => self.crash(target, until),
+            (Fault::Damage, _) => self.damage(target, until),
             (Fault::DiskLoss, _) => self.lose_disk(target, until),
             (Fault::Isolation, _) => self.split(&[target], until),
             (Fault::Split, _) => self.split(&pair, until),
@@ -304,6 +310,20 @@ impl World {
         if context.rng.chance(300) {
             host.process.shards = context.rng.pick(&[1, 2, 3]);
         }
+    }
+
+    fn damage(&mut self, target: usize, restart_at: Instant) {
+        self.crash(target, restart_at);
+        let (host, stats) = (&mut self.hosts[target], &mut self.context.stats);
+        let member = host.process.member;
+        host.persisted.damage();
+        self.consensus.damaged.push(member);
+        self.may_lose_disk = false;
+        stats.damaged_stores += 1;
+        // What the disk has synced so far still counts as a copy at the time.
+        let former = NodeId(u128::from(stats.damaged_stores).to_be_bytes());
+        self.oracle.logs.rename(member.node, former);
+        self.oracle.retained.rename(member.node, former);
     }
 
     fn lose_disk(&mut self, target: usize, restart_at: Instant) {

@@ -134,7 +134,8 @@ impl CleanTraffic {
             &mut self.publishers[from]
         };
         self.messages += 1;
-        if !client.publish(node, message, qos, context) || !client.is_bounded(qos) {
+        let is_held = client.has_seen_pause && now < node.holds_input_until;
+        if !client.publish(node, message, qos, context) || !client.is_bounded(qos) || is_held {
             return;
         }
         for (_, path) in self.paths.range_mut((from, 0)..(from + 1, 0)) {

@@ -89,6 +89,14 @@ impl Logs {
         self.0[usize::from(partition)].disks[&node].is_incomplete
     }
 
+    pub(super) fn rename(&mut self, node: NodeId, name: NodeId) {
+        for Replicas { disks, .. } in &mut self.0 {
+            if let Some(log) = disks.remove(&node) {
+                disks.insert(name, log);
+            }
+        }
+    }
+
     pub(super) fn clear(&mut self, node: NodeId, partition: u16) {
         *self.log(node, partition) = SyncedLog::default();
     }

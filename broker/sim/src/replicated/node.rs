@@ -34,6 +34,14 @@ pub(super) struct Persisted {
     disk: Disk,
     peers: Vec<Process>,
     map: Option<Arc<PartitionMap>>,
+    has_lost_data: bool,
+}
+
+impl Persisted {
+    /// What the rebuild of a damaged store leaves in the worst case.
+    pub(super) fn damage(&mut self) {
+        (self.disk, self.map, self.has_lost_data) = (Disk::default(), None, true);
+    }
 }
 
 /// The driver of one shard.
@@ -61,11 +69,15 @@ pub(super) struct Node {
     pub(super) paused_until: Instant,
     /// The start of a pause that the shards have not noticed yet.
     paused_since: Option<Instant>,
+    /// Until when the publishes of older connections wait, after a pause as long as the failover timeout.
+    pub(super) holds_input_until: Instant,
     pub(super) disk_stalled_until: Instant,
     /// How long a slow store takes to complete what it has been given.
     pub(super) disk_latency: Duration,
     disk_busy_since: Option<Instant>,
     pub(super) stores_maps: bool,
+    /// If so, it says so in its heartbeats, and follows no map until one has registered it.
+    has_lost_data: bool,
     clock: WallClock,
     /// Until when the controller's last reply excludes it.
     excluded_until: Instant,
@@ -112,10 +124,13 @@ impl Node {
             shards: (0..shards).map(|_| Shard::default()).collect(),
             paused_until: Instant::ZERO,
             paused_since: None,
+            holds_input_until: Instant::ZERO,
             disk_stalled_until: Instant::ZERO,
             disk_latency: Duration::ZERO,
             disk_busy_since: None,
             stores_maps: true,
+            has_lost_data: persisted.has_lost_data
+                && !context.injects(ReplicatedDefect::DamageUnreported),
             clock,
             excluded_until: Instant::ZERO,
             peers: Vec::new(),
@@ -142,6 +157,7 @@ impl Node {
             clock_error_ms: 0,
             disk: self.machine.crash(),
             peers,
+            has_lost_data: self.has_lost_data && self.map.is_none(),
             map: self.map,
         }
     }
@@ -153,6 +169,9 @@ impl Node {
             return false;
         }
         if let Some(since) = self.paused_since.take() {
+            if now.since(since) >= FAILOVER_TIMEOUT {
+                self.holds_input_until = now + FAILOVER_TIMEOUT;
+            }
             for engine in &mut self.machine.engines {
                 engine.paused(now.since(since), now);
             }
@@ -201,7 +220,7 @@ impl Node {
                     health.stalls
                 ));
             }
-            let reason = consensus.heartbeat(member, unreachable, health, now);
+            let reason = consensus.heartbeat(member, self.has_lost_data, unreachable, health, now);
             if let Some(reason) = reason.filter(|_| now >= self.excluded_until) {
                 context.log(format_args!(
                     "n{} is excluded: {reason:?}",
@@ -270,6 +289,7 @@ impl Node {
             .as_ref()
             .is_none_or(|it| it.version() < latest.version())
             && self.stores_maps
+            && (!self.has_lost_data || self.map.is_some() || latest.is_live(self.process.member))
             && consensus.is_reachable(self.process, network, now)
             && now
                 >= *self

@@ -9,6 +9,7 @@ use wire_message::Instant;
 
 use super::balance::Balance;
 use super::client::{Client, Environment};
+use super::commands::Commands;
 use super::consensus::Consensus;
 use super::context::{Context, REPLICAS, SESSION_WAIT, label, machine_index};
 use super::devices::Devices;
@@ -65,7 +66,8 @@ pub(super) struct World {
     pub(super) may_lose_disk: bool,
     pub(super) balance: Balance,
     pub(super) roaming: Roaming,
-    oracle: Oracle,
+    pub(super) oracle: Oracle,
+    commands: Commands,
     streams: Streams,
     devices: Devices,
     clean_traffic: CleanTraffic,
@@ -120,6 +122,7 @@ impl World {
             balance: Balance::default(),
             roaming: Roaming::new(&context),
             oracle: Oracle::default(),
+            commands: Commands::new(&context),
             streams: Streams::new(&mut context),
             devices: Devices::new(&context),
             clean_traffic: CleanTraffic::new(members.len(), &context),
@@ -282,6 +285,8 @@ impl World {
             self.devices
                 .step(&mut self.nodes, self.consensus.map(), &mut self.context)?;
             self.roaming.step(&mut self.nodes, &mut self.context)?;
+            self.commands
+                .step(&mut self.nodes, self.consensus.map(), &mut self.context)?;
             self.clean_traffic.step(
                 &mut self.nodes,
                 &self.network,

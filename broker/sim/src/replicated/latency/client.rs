@@ -41,7 +41,7 @@ pub(super) struct CleanClient {
     /// Its node's generation in each shard's map when it last knew of a complete exchange, or first connected.
     generations: Vec<Option<replication::Version>>,
     /// Whether its node has been paused during this connection.
-    has_seen_pause: bool,
+    pub(super) has_seen_pause: bool,
     pub(super) exchange: Option<Exchange>,
 }
 

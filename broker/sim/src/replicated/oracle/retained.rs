@@ -36,6 +36,12 @@ impl Retained {
         self.disks.insert(node, stored(image));
     }
 
+    pub(in crate::replicated) fn rename(&mut self, node: NodeId, name: NodeId) {
+        if let Some(held) = self.disks.remove(&node) {
+            self.disks.insert(name, held);
+        }
+    }
+
     pub(super) fn acknowledge(&mut self, message: usize, context: &mut Context) -> Checked {
         if !self.topics.contains_key(&message) {
             return Ok(());
