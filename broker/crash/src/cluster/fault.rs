@@ -30,9 +30,18 @@ pub(super) enum Kind {
     KillAndRedirect,
     /// Like `KillAndRedirect`, with the loss of the disk. Once the node has caught up, a second one is wiped.
     Wipe,
+    /// Like `Wipe`, but only a sector of each table is lost.
+    Damage,
 }
 
-pub(super) const KINDS: [Kind; 8] = [
+impl Kind {
+    /// Whether the node must copy its partitions again.
+    pub(super) const fn loses_data(self) -> bool {
+        matches!(self, Self::Wipe | Self::Damage)
+    }
+}
+
+pub(super) const KINDS: [Kind; 9] = [
     Kind::Cut,
     Kind::CutOneWay,
     Kind::Freeze,
@@ -41,6 +50,7 @@ pub(super) const KINDS: [Kind; 8] = [
     Kind::Restart,
     Kind::KillAndRedirect,
     Kind::Wipe,
+    Kind::Damage,
 ];
 
 /// A fault, its target and its duration.
@@ -79,6 +89,7 @@ impl Fault {
             }
             Kind::Freeze => node.signal(Signal::SIGSTOP),
             Kind::Kill | Kind::KillAndRedirect | Kind::Wipe => node.kill(),
+            Kind::Damage => node.flush().and_then(|()| node.kill()),
             Kind::Restart => node.terminate(),
         }
     }
@@ -102,6 +113,7 @@ impl Fault {
             Kind::Freeze => node.signal(Signal::SIGCONT),
             Kind::Kill | Kind::KillAndRedirect => node.start(),
             Kind::Wipe => node.wipe().and_then(|()| node.start()),
+            Kind::Damage => node.damage().and_then(|()| node.start()),
             Kind::Restart => {
                 swap(binary, &mut node.binary);
                 node.start()
@@ -115,7 +127,12 @@ impl Fault {
             Kind::Cut => (from, to) == (node, other) || (to, from) == (node, other),
             Kind::CutOneWay => (from, to) == (node, other),
             Kind::Isolate => from == node || to == node,
-            Kind::Freeze | Kind::Kill | Kind::Restart | Kind::KillAndRedirect | Kind::Wipe => false,
+            Kind::Freeze
+            | Kind::Kill
+            | Kind::Restart
+            | Kind::KillAndRedirect
+            | Kind::Wipe
+            | Kind::Damage => false,
         }
     }
 
@@ -129,7 +146,7 @@ impl Fault {
 
     /// Whether the node stays live. Either end of a broken link may be marked as failed.
     pub(super) const fn is_unaffected(&self, node: usize) -> bool {
-        let hits_both = matches!(self.kind, Kind::Cut | Kind::CutOneWay | Kind::Wipe);
+        let hits_both = matches!(self.kind, Kind::Cut | Kind::CutOneWay) || self.kind.loses_data();
         node != self.node && !(hits_both && node == self.other)
     }
 }
@@ -148,6 +165,7 @@ impl fmt::Display for Fault {
                 write!(f, "node {node} killed, its clients sent to node {other},")?;
             }
             Kind::Wipe => write!(f, "node {node} and then node {other} lost with their disks")?,
+            Kind::Damage => write!(f, "node {node} and then node {other} killed and damaged")?,
         }
         write!(f, " for {:.1} s", self.duration.as_secs_f64())
     }

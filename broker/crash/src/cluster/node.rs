@@ -1,6 +1,7 @@
 //! A node: a process of the broker with a network and a disk of its own.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -17,6 +18,12 @@ const GOSSIP_PORT: u16 = 7946;
 /// Shorter than the time after which the audit counts a will as lost.
 const WILL_GRACE: (&str, &str) = ("SKEIN__CLUSTER__WILL_GRACE", "2s");
 
+/// The log code of a store that is rebuilt.
+const REBUILDING: &str = "store_mending";
+
+/// The errors that a node logs when it meets damage.
+const DAMAGE_ERRORS: [&str; 1] = ["block_damaged"];
+
 /// A node, running or not.
 pub(super) struct Node {
     number: usize,
@@ -28,6 +35,7 @@ pub(super) struct Node {
     leaving: Option<Process>,
     /// The previous process, if it was killed.
     killed: Option<Process>,
+    is_damaged: bool,
 }
 
 /// The configuration of all nodes.
@@ -90,6 +98,7 @@ impl Node {
             broker: None,
             leaving: None,
             killed: None,
+            is_damaged: false,
         })
     }
 
@@ -148,6 +157,35 @@ impl Node {
     /// Deletes the data directory.
     pub(super) fn wipe(&self) -> Result<(), String> {
         fs::remove_dir_all(self.folder.join("data")).map_err(|error| format!("wipe: {error}"))
+    }
+
+    /// Moves the write-ahead log into tables, as a checkpoint does.
+    pub(super) fn flush(&self) -> Result<(), String> {
+        let printed = self.cli().run(&["data", "checkpoint", "flush"]);
+        printed.ok_or("a checkpoint fails")?;
+        fs::remove_dir_all(self.folder.join("data/checkpoints/flush")).map_err(|it| it.to_string())
+    }
+
+    /// Zeroes the first sector of each table.
+    pub(super) fn damage(&mut self) -> Result<(), String> {
+        self.is_damaged = true;
+        let zero = || -> io::Result<()> {
+            for entry in fs::read_dir(self.folder.join("data/store/records"))? {
+                let path = entry?.path();
+                if path.extension().is_some_and(|it| it == "sst") {
+                    File::options()
+                        .write(true)
+                        .open(path)?
+                        .write_all(&[0; 512])?;
+                }
+            }
+            Ok(())
+        };
+        zero().map_err(|error| format!("damage the tables: {error}"))
+    }
+
+    pub(super) fn has_undetected_damage(&self) -> bool {
+        self.is_damaged && !self.log().contains(REBUILDING)
     }
 
     /// Whether the process has exited.
@@ -225,8 +263,10 @@ impl Node {
     /// The errors and panics in its log.
     pub(super) fn logged_errors(&self) -> String {
         let log = self.log();
+        let is_expected =
+            |line: &str| self.is_damaged && DAMAGE_ERRORS.iter().any(|code| line.contains(code));
         let lines = log.lines();
-        let logged_errors = lines.filter(|line| is_error_line(line));
+        let logged_errors = lines.filter(|line| is_error_line(line) && !is_expected(line));
         let logged_errors =
             logged_errors.map(|line| format!("in the log of node {}: {line}\n", self.number));
         logged_errors.collect()

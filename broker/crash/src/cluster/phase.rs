@@ -98,7 +98,7 @@ impl<'a> Phase<'a> {
     pub(super) fn run(&mut self) -> Result<String, String> {
         // A move that meets a silent node pauses all QoS 1 and 2 until the failover. A wipe causes
         // moves before its second fault.
-        let may_move = !self.is_balanced || self.fault.kind == Kind::Wipe;
+        let may_move = !self.is_balanced || self.fault.kind.loses_data();
         let bound = if may_move {
             STALL_MAX
         } else {
@@ -109,7 +109,7 @@ impl<'a> Phase<'a> {
         self.set_up()?;
         self.load(Duration::from_millis(500))?;
         self.inject(self.fault)?;
-        if self.fault.kind == Kind::Wipe {
+        if self.fault.kind.loses_data() {
             self.recover()?;
             let (node, other) = (self.fault.other, self.fault.node);
             self.inject(Fault {
@@ -214,7 +214,7 @@ impl<'a> Phase<'a> {
         self.burst()?;
         self.client_set.log.record(Event::Failover);
         fault.begin(&mut self.cluster.nodes, &self.cluster.network)?;
-        let redirects = matches!(fault.kind, Kind::KillAndRedirect | Kind::Wipe);
+        let redirects = fault.kind == Kind::KillAndRedirect || fault.kind.loses_data();
         if redirects {
             self.client_set.addresses[fault.node] = self.cluster.nodes[fault.other].address();
         }
@@ -234,6 +234,13 @@ impl<'a> Phase<'a> {
         fault.end(&mut cluster.nodes, &cluster.network, &mut cluster.other)?;
         self.client_set.addresses[fault.node] = cluster.nodes[fault.node].address();
         self.load(Duration::from_secs(1))?;
+        let deadline = self.client_set.log.now() + SETUP_TIMEOUT;
+        while self.cluster.nodes[fault.node].has_undetected_damage() {
+            if self.client_set.log.now() > deadline {
+                return Err("a node does not notice its damage".to_owned());
+            }
+            self.load(5 * INTERVAL)?;
+        }
         self.finish()
     }
 
