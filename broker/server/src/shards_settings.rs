@@ -84,7 +84,8 @@ fn store(config: &Config, shards: u16) -> StoreSettings {
     StoreSettings {
         folder: Path::new(&config.node.data_dir).join("store"),
         is_volatile: !config.store.enabled,
-        sync_interval: config.store.sync_interval.0,
+        // A shard may have held the write for the other tenth.
+        sync_interval: config.store.sync_interval.0 * 9 / 10,
         bytes_max: config.store.max_bytes.finite().map_or(u64::MAX, |it| it.0),
         reserve_bytes: config.store.reserve_bytes.0,
         memory_bytes: usize::try_from(config.store.memory_bytes.0).unwrap_or(usize::MAX),
