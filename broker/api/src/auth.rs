@@ -17,6 +17,7 @@ pub(crate) use self::keys::{
 pub use self::keys::{KeyError, KeyLine, KeyRing, Keys, Role};
 pub use self::live::LiveConfig;
 pub(crate) use self::rate_limit::RateLimiter;
+pub(crate) use self::scopes::RequiredScope;
 pub use self::scopes::{Scope, Scopes};
 pub(crate) use self::tokens::{TOKEN_IDLE_TIMEOUT, Tokens};
 pub(crate) use self::watch_slots::{WatchSlot, WatchSlots};

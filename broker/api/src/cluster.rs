@@ -1,6 +1,6 @@
 //! One API for the whole cluster: a layer around handlers that know only their own node.
 //!
-//! `node=` sends a request to one node. Otherwise `cluster/routing.rs` says which nodes get it, and how their answers are combined. A node that
+//! `node=` sends a request to one node. Otherwise the operation's [`FanOut`] says which nodes get it, and how their answers are combined. A node that
 //! fails is named in the reply. Between nodes the caller travels in a header, which counts only on their authenticated connections.
 
 mod call;
@@ -15,7 +15,7 @@ use core::cell::RefCell;
 
 use axum::RequestExt as _;
 use axum::body::{Body, to_bytes};
-use axum::extract::{DefaultBodyLimit, MatchedPath, RawPathParams, Request};
+use axum::extract::{DefaultBodyLimit, RawPathParams, Request};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -27,9 +27,10 @@ use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 
 pub(crate) use self::call::caller;
 use self::call::{Call, Query, RESPONSE_BYTES_MAX, Target};
-use self::routing::FanOut;
+pub(crate) use self::merge::Merge;
+pub(crate) use self::routing::FanOut;
 use crate::auth::Caller;
-use crate::request::{BASE, IMPORT_BYTES_MAX, Problem};
+use crate::request::{IMPORT_BYTES_MAX, Problem};
 
 /// The header that lists the nodes that failed, as JSON.
 const FAILED_NODES: &str = "skein-failed-nodes";
@@ -76,15 +77,10 @@ pub(crate) fn describe(operation: &mut Operation) {
     }
 }
 
-/// Middleware that routes a request to the nodes that it concerns.
+/// Middleware that routes an authenticated request by the [`FanOut`] in its extensions.
 pub(crate) async fn fan_out(broker: BrokerHandle, mut request: Request, next: Next) -> Response {
-    let path = request.extensions().get::<MatchedPath>().cloned();
-    // Routes outside the base path are about one node: only `node=` applies to them.
-    let path = path.as_ref().map(|path| {
-        let below_base = path.as_str().strip_prefix(BASE);
-        below_base.unwrap_or_default()
-    });
-    let (Some(path), Some(_)) = (path, request.extensions().get::<Caller>()) else {
+    let fan_out = request.extensions().get::<FanOut>().copied();
+    let (Some(fan_out), Some(_)) = (fan_out, request.extensions().get::<Caller>()) else {
         return next.run(request).await;
     };
     let mut query = Query::of(request.uri());
@@ -99,7 +95,7 @@ pub(crate) async fn fan_out(broker: BrokerHandle, mut request: Request, next: Ne
             next.run(request).await
         } else {
             *request.uri_mut() = query.to_uri(request.uri().path());
-            route(broker, (path, node), request, next)
+            route(broker, (fan_out, node), request, next)
                 .await
                 .into_response()
         };
@@ -114,17 +110,19 @@ pub(crate) async fn fan_out(broker: BrokerHandle, mut request: Request, next: Ne
 
 async fn route(
     broker: BrokerHandle,
-    (path, node): (&str, Option<String>),
+    (mut fan_out, node): (FanOut, Option<String>),
     mut request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    let fan_out = routing::fan_out(request.method(), path, &Query::of(request.uri()));
-    if node.is_none() && (fan_out == FanOut::Local || broker.cluster().is_none()) {
+    if let FanOut::ByQuery(choose) = fan_out {
+        fan_out = choose(&Query::of(request.uri()));
+    }
+    if node.is_none() && (matches!(fan_out, FanOut::Local) || broker.cluster().is_none()) {
         return Ok(next.run(request).await);
     }
     let targets = Target::all(&broker);
     let named = |name: &str| targets.iter().find(|target| target.name == name);
-    if fan_out == FanOut::NamedInPath {
+    if matches!(fan_out, FanOut::NamedInPath | FanOut::NamedInPathIfUp) {
         let parameters = request.extract_parts::<RawPathParams>().await.ok();
         let name = parameters
             .iter()
@@ -134,7 +132,7 @@ async fn route(
         // This node can say that another is down, or unknown.
         let target = name
             .and_then(named)
-            .filter(|target| target.is_up || path != "/nodes/{node}");
+            .filter(|target| target.is_up || matches!(fan_out, FanOut::NamedInPath));
         return target
             .unwrap_or(&targets[0])
             .forward(&broker, request, next)
@@ -144,19 +142,21 @@ async fn route(
         let target = named(&name).ok_or_else(|| Problem::not_found("no node has this name"))?;
         return target.forward(&broker, request, next).await;
     }
-    if path == "/clients/{clientid}/session" {
+    if matches!(fan_out, FanOut::Import) {
         // The body is buffered here, before the route's own limit applies.
         DefaultBodyLimit::max(IMPORT_BYTES_MAX).apply(&mut request);
     }
     let call = Call::new(broker, targets, request, next).await?;
     Ok(match fan_out {
-        FanOut::Owner => call.find().await,
+        FanOut::Owner | FanOut::Import => call.find().await,
         FanOut::Broadcast(merge) => call.broadcast(merge).await,
         FanOut::Gather(merge) => call.gather(merge).await,
         FanOut::Pages { has_cursor } => pages::gather(&call, has_cursor).await?,
         FanOut::Files => streams::concatenate(&call).await,
         FanOut::Lines => streams::interleave(&call).await,
-        FanOut::Local | FanOut::NamedInPath => call.local().await,
+        FanOut::Local | FanOut::NamedInPath | FanOut::NamedInPathIfUp | FanOut::ByQuery(_) => {
+            call.local().await
+        }
     })
 }
 

@@ -10,12 +10,11 @@ use std::sync::Arc;
 use axum::extract::{ConnectInfo, FromRequestParts, MatchedPath, Request, State};
 use axum::http::request::Parts;
 use axum::http::uri::PathAndQuery;
-use axum::http::{HeaderMap, HeaderValue, Method, header};
+use axum::http::{HeaderMap, HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use broker_control::{Authenticated, BrokerHandle, FromNode};
 use broker_integration::Integration;
-use broker_plugins::PACKAGES_PATH;
 use ipnet::IpNet;
 use shard_session::Rate;
 use tokio::time::Instant;
@@ -24,68 +23,12 @@ use tracing::info;
 pub(crate) use self::revocation::enforce_revocation;
 use crate::audit::{Audit, AuditEntry};
 use crate::auth::{
-    Caller, GENERATED_SECRET_LENGTH, KeyRing, LiveConfig, Lockout, RateLimiter, Role, Tokens,
-    WatchSlots, basic_credentials,
+    Caller, GENERATED_SECRET_LENGTH, KeyRing, LiveConfig, Lockout, RateLimiter, Tokens, WatchSlots,
+    basic_credentials,
 };
 use crate::cluster;
+use crate::operation::{Access, Declaration, Declarations};
 use crate::request::{AuditNames, ErrorCode, Problem, Subjects, time};
-
-/// The routes that the publisher role grants.
-const PUBLISH_ROUTES: [&str; 2] = ["/api/v5/publish", "/api/v5/publish/bulk"];
-
-/// Not audited, like a publish. It is cancelled when the caller disconnects.
-const REQUEST: &str = "/api/v5/request";
-
-/// Not audited: it changes nothing, and an SQL editor calls it after every edit.
-const RULE_TEST: &str = "/api/v5/rule_test";
-
-/// Downloads of password hashes or of messages in bulk, which viewers may not read.
-const EXPORTS: [&str; 7] = [
-    "/api/v5/actions/{id}/dead_letters/download",
-    "/api/v5/authentication/{id}/export_users",
-    "/api/v5/data/files/{filename}",
-    "/api/v5/queue/{name}/dead_letters",
-    "/api/v5/queue/{name}/messages",
-    "/api/v5/stream/{name}/messages",
-    "/api/v5/subscribe",
-];
-
-/// A WebSocket over which the caller can publish, so it is audited, and viewers may not open it.
-const MQTT_CLIENT: &str = "/api/v5/mqtt/client";
-
-/// Readiness checks. They need no credentials, but show more to an authenticated caller.
-const STATUS_ROUTES: [&str; 3] = [
-    "/api/v5/load_rebalance/availability_check",
-    "/api/v5/status",
-    "/status",
-];
-
-/// Exchanges credentials for a token.
-const LOGIN: &str = "/api/v5/login";
-
-/// Creates an administrator from a one-time link.
-const SETUP: &str = "/api/v5/setup";
-
-/// The Prometheus routes, which the configuration can open to scrapers without credentials.
-const METRICS: &str = "/metrics";
-const METRICS_ROUTES: [&str; 4] = [
-    METRICS,
-    "/api/v5/prometheus/auth",
-    "/api/v5/prometheus/data_integration",
-    "/api/v5/prometheus/stats",
-];
-
-/// Allowed for every role.
-const CURRENT_USER: &str = "/api/v5/current_user";
-
-/// Allowed for viewers. The handler limits them to their own account.
-const CHANGE_PASSWORD: &str = "/api/v5/users/{username}/change_pwd";
-
-/// Readable only by administrators.
-const API_KEYS: [&str; 2] = ["/api/v5/api_key", "/api/v5/api_key/{name}"];
-
-/// Allowed for every role: it revokes only the caller's own token.
-const LOGOUT: &str = "/api/v5/logout";
 
 /// Length at which an audited path and query are truncated, so that a few requests can't evict all other entries.
 const PATH_BYTES_MAX: usize = 1024;
@@ -203,6 +146,21 @@ impl ApiAuth {
         }
     }
 
+    /// Whether this request needs no credentials.
+    fn is_open(&self, access: Access, address: Option<IpAddr>, request: &Request) -> bool {
+        match access {
+            Access::Public | Access::Probe => true,
+            Access::Scraper => {
+                is_in_networks(address, &self.metrics_for)
+                    || self
+                        .broker
+                        .is_set_to("prometheus.enable_basic_auth", "false")
+            }
+            Access::Node => request.extensions().get::<FromNode>().is_some(),
+            Access::Administrator | Access::Viewer | Access::Publisher | Access::AnyRole => false,
+        }
+    }
+
     /// Authenticates a request by its bearer token or basic credentials.
     fn authenticate(
         &self,
@@ -225,34 +183,32 @@ impl ApiAuth {
     }
 }
 
-/// The outermost middleware: identifies the caller, and applies its rate limit, role and scopes.
+/// The outermost middleware: finds the operation's declaration, identifies the caller, and applies its rate limit, role and scopes.
 pub(crate) async fn authenticate_request(
-    State(auth): State<ApiAuth>,
+    State((auth, declarations)): State<(ApiAuth, Arc<Declarations>)>,
     mut request: Request,
     next: Next,
 ) -> Response {
     let matched = request.extensions().get::<MatchedPath>().cloned();
-    let path = matched.as_ref().map_or("", MatchedPath::as_str);
+    let declared = declarations.of(request.method(), matched.as_ref().map(MatchedPath::as_str));
+    if matched.is_some() {
+        request.extensions_mut().insert(declared);
+        request.extensions_mut().insert(declared.cluster);
+    }
     let address = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let address = address.map(|ConnectInfo(address)| address.ip());
-    if STATUS_ROUTES.contains(&path) {
+    if declared.access == Access::Probe {
         // Treat invalid credentials as none, or a probe with an expired key would take the broker out of service.
         let caller = cluster::caller(&request).filter(|it| auth.reauthorize(it).is_ok());
         let caller = caller.or_else(|| auth.authenticate(request.headers(), address).ok());
-        if let Some(caller) = caller.filter(|it| role_allows(it.role, request.method(), path)) {
+        if let Some(caller) = caller.filter(|it| declared.access.allows(it.role, request.method()))
+        {
             request.extensions_mut().insert(Authenticated);
             request.extensions_mut().insert(caller);
         }
         return next.run(request).await;
     }
-    let is_public = || {
-        auth.broker
-            .is_set_to("prometheus.enable_basic_auth", "false")
-    };
-    if is_open(path, address, &auth.metrics_for) || METRICS_ROUTES.contains(&path) && is_public() {
-        return next.run(request).await;
-    }
-    if is_peer_download(path, &request) {
+    if auth.is_open(declared.access, address, &request) {
         return next.run(request).await;
     }
     if let Some(caller) = cluster::caller(&request) {
@@ -261,11 +217,10 @@ pub(crate) async fn authenticate_request(
             return problem.into_response();
         }
         request.extensions_mut().insert(caller.clone());
-        let path = path.to_owned();
-        return run_detached(async move { run_authorized(&caller, &path, request, next).await })
+        return run_detached(async move { run_authorized(&caller, declared, request, next).await })
             .await;
     }
-    if path == MQTT_CLIENT
+    if declared.is_websocket
         && let Some(token) = offered_token(request.headers())
     {
         request.headers_mut().insert(header::AUTHORIZATION, token);
@@ -286,15 +241,10 @@ pub(crate) async fn authenticate_request(
     }
     caller.is_replicated = auth.live.accounts().replicated.contains(&*caller.name);
     request.extensions_mut().insert(caller.clone());
-    let only_reads = request.method().is_safe() && path != MQTT_CLIENT;
-    if only_reads
-        || PUBLISH_ROUTES.contains(&path)
-        || path == REQUEST
-        || path.starts_with(RULE_TEST)
-    {
-        return run_authorized(&caller, path, request, next).await;
+    if !declared.is_audited(request.method()) {
+        return run_authorized(&caller, declared, request, next).await;
     }
-    run_detached(run_audited(auth, caller, address, matched, request, next)).await
+    run_detached(run_audited(auth, caller, address, declared, request, next)).await
 }
 
 /// Runs a request in its own task, so that a disconnect does not cancel it.
@@ -305,32 +255,22 @@ async fn run_detached(request: impl Future<Output = Response> + Send + 'static) 
     })
 }
 
-/// Whether another node is downloading a plugin package, which it does without a caller. `path` is the route.
-fn is_peer_download(path: &str, request: &Request) -> bool {
-    path.starts_with(PACKAGES_PATH) && request.extensions().get::<FromNode>().is_some()
-}
-
-/// Whether this route needs no credentials from this address.
-fn is_open(path: &str, address: Option<IpAddr>, metrics_for: &[IpNet]) -> bool {
+fn is_in_networks(address: Option<IpAddr>, networks: &[IpNet]) -> bool {
     // An IPv4 address may arrive mapped into IPv6.
     let address = address.map(|address| address.to_canonical());
-    let is_known = |address| metrics_for.iter().any(|net| net.contains(&address));
-    [LOGIN, SETUP].contains(&path)
-        || METRICS_ROUTES.contains(&path) && address.is_some_and(is_known)
+    address.is_some_and(|address| networks.iter().any(|net| net.contains(&address)))
 }
 
-/// Whether a change through this route is about the built-in users, ACL rules or bans.
-fn changes_database(path: &str) -> bool {
-    path.starts_with("/api/v5/banned")
-        || path.contains("/authentication/") && path.contains("users")
-        || path.contains("/authorization/sources/built_in_database/")
-}
-
-/// Runs the handler if the caller's role and scopes allow the route.
-async fn run_authorized(caller: &Caller, path: &str, request: Request, next: Next) -> Response {
+/// Runs the handler if the caller's role and scopes allow the operation.
+async fn run_authorized(
+    caller: &Caller,
+    declared: Declaration,
+    request: Request,
+    next: Next,
+) -> Response {
     let role = caller.role;
-    let denial = if role_allows(role, request.method(), path) {
-        caller.scopes.refusal(path)
+    let denial = if declared.access.allows(role, request.method()) {
+        caller.scopes.refusal(declared.scope)
     } else {
         let role = role.name();
         Some(format!("a key with the role {role} may not do this"))
@@ -346,11 +286,12 @@ async fn run_audited(
     auth: ApiAuth,
     caller: Caller,
     address: Option<IpAddr>,
-    path: Option<MatchedPath>,
+    declared: Declaration,
     mut request: Request,
     next: Next,
 ) -> Response {
     let started = Instant::now();
+    let path = request.extensions().get::<MatchedPath>().cloned();
     let path = path.as_ref().map_or("", MatchedPath::as_str);
     let method = request.method().clone();
     let subjects = Subjects::default();
@@ -358,9 +299,9 @@ async fn run_audited(
     let target = request.uri().path_and_query();
     let target = target.map_or("", PathAndQuery::as_str);
     let target = target[..target.floor_char_boundary(PATH_BYTES_MAX)].to_owned();
-    let response = run_authorized(&caller, path, request, next).await;
+    let response = run_authorized(&caller, declared, request, next).await;
     let (key, status) = (&caller.name, response.status());
-    if status.is_success() && changes_database(path) && !target.contains("dry_run=true") {
+    if status.is_success() && declared.changes_database && !target.contains("dry_run=true") {
         auth.broker.hold_restore().await;
     }
     info!(code = "api_change", key, %method, path, status = status.as_u16(), "Change requested through the API");
@@ -390,58 +331,15 @@ async fn run_audited(
     response
 }
 
-fn role_allows(role: Role, method: &Method, path: &str) -> bool {
-    match role {
-        _ if path == LOGOUT || path == CURRENT_USER => true,
-        Role::Administrator => true,
-        Role::Publisher => *method == Method::POST && PUBLISH_ROUTES.contains(&path),
-        Role::Viewer if path == CHANGE_PASSWORD => true,
-        Role::Viewer if path == MQTT_CLIENT => false,
-        Role::Viewer => method.is_safe() && !EXPORTS.contains(&path) && !API_KEYS.contains(&path),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn only_metrics_are_open_to_allowed_networks() {
+    fn only_addresses_in_the_networks_may_scrape() {
         let known = ["127.0.0.1/32", "10.0.0.0/8"].map(|net| net.parse().expect("a network"));
-        let is_open = |path, address: &str| is_open(path, address.parse().ok(), &known);
-        assert!(is_open(METRICS, "127.0.0.1") && is_open(METRICS, "::ffff:10.1.2.3"));
-        assert!(
-            !is_open(METRICS, "192.0.2.1") && !is_open(METRICS, "::1") && !is_open(METRICS, "")
-        );
-        assert!(!is_open("/api/v5/clients", "127.0.0.1") && !is_open("", "127.0.0.1"));
-        assert!(is_open(LOGIN, "192.0.2.1"));
-    }
-
-    #[test]
-    fn each_role_allows_only_its_routes() {
-        for (method, path, initials) in [
-            (Method::GET, "/api/v5/clients", "av"),
-            (Method::DELETE, "/api/v5/clients/{clientid}", "a"),
-            (Method::POST, "/api/v5/publish", "ap"),
-            (Method::POST, "/api/v5/publish/bulk", "ap"),
-            (Method::POST, LOGOUT, "apv"),
-            (Method::PUT, "/log/level", "a"),
-            (Method::GET, EXPORTS[0], "a"),
-            (Method::GET, EXPORTS[1], "a"),
-            (Method::GET, API_KEYS[0], "a"),
-            (Method::GET, MQTT_CLIENT, "a"),
-            (Method::GET, CURRENT_USER, "apv"),
-            (Method::POST, CHANGE_PASSWORD, "av"),
-            (Method::GET, "", "av"),
-        ] {
-            for role in Role::ALL {
-                let expected = initials.contains(&role.name()[..1]);
-                assert_eq!(
-                    role_allows(role, &method, path),
-                    expected,
-                    "{role:?} {path}"
-                );
-            }
-        }
+        let is_known = |address: &str| is_in_networks(address.parse().ok(), &known);
+        assert!(is_known("127.0.0.1") && is_known("::ffff:10.1.2.3"));
+        assert!(!is_known("192.0.2.1") && !is_known("::1") && !is_known(""));
     }
 }

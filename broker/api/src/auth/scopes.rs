@@ -30,89 +30,14 @@ pub enum Scope {
     System,
 }
 
-/// Routes that need no scope; the role still applies. The empty path stands for a request that matches no route.
-const UNSCOPED: &[&str] = &[
-    "",
-    "/api-docs",
-    "/api/v5/api_key_scopes",
-    "/api/v5/current_user",
-    "/api/v5/error_codes",
-    "/api/v5/logout",
-    "/api/v5/openapi.json",
-];
-
-/// The scope of each path prefix.
-const PREFIXES: &[(&str, Scope)] = &[
-    ("/api/v5/actions", Scope::DataIntegration),
-    ("/api/v5/actions_probe", Scope::DataIntegration),
-    // The first match applies. A webhook makes the broker send requests, which monitoring may not.
-    ("/api/v5/alarms/webhooks", Scope::System),
-    ("/api/v5/alarms", Scope::Monitoring),
-    ("/api/v5/audit", Scope::Audit),
-    ("/api/v5/authentication", Scope::AccessControl),
-    ("/api/v5/authorization", Scope::AccessControl),
-    ("/api/v5/banned", Scope::Connections),
-    ("/api/v5/bridges", Scope::DataIntegration),
-    ("/api/v5/clients", Scope::Connections),
-    ("/api/v5/clients_v2", Scope::Connections),
-    ("/api/v5/cluster", Scope::ClusterOperations),
-    ("/api/v5/config", Scope::System),
-    ("/api/v5/configs", Scope::System),
-    ("/api/v5/connector_schemas", Scope::DataIntegration),
-    ("/api/v5/connectors", Scope::DataIntegration),
-    ("/api/v5/connectors_probe", Scope::DataIntegration),
-    ("/api/v5/data", Scope::System),
-    ("/api/v5/demo", Scope::System),
-    ("/api/v5/devices", Scope::AccessControl),
-    ("/api/v5/drops", Scope::Monitoring),
-    ("/api/v5/exhooks", Scope::System),
-    ("/api/v5/gateways", Scope::Gateways),
-    ("/api/v5/listeners", Scope::System),
-    ("/api/v5/listeners_status", Scope::System),
-    ("/api/v5/load_rebalance", Scope::ClusterOperations),
-    ("/api/v5/log", Scope::System),
-    ("/api/v5/metrics", Scope::Monitoring),
-    ("/api/v5/monitor", Scope::Monitoring),
-    ("/api/v5/monitor_current", Scope::Monitoring),
-    ("/api/v5/mqtt/auto_subscribe", Scope::System),
-    ("/api/v5/mqtt/client", Scope::System),
-    ("/api/v5/mqtt/delayed", Scope::Connections),
-    ("/api/v5/mqtt/retainer", Scope::Connections),
-    ("/api/v5/mqtt/topic_metrics", Scope::Monitoring),
-    ("/api/v5/mqtt/topic_rewrite", Scope::System),
-    ("/api/v5/nodes", Scope::ClusterOperations),
-    ("/api/v5/opentelemetry", Scope::System),
-    ("/api/v5/plugins", Scope::System),
-    ("/api/v5/prometheus", Scope::Monitoring),
-    ("/api/v5/publish", Scope::Publish),
-    ("/api/v5/queue", Scope::Connections),
-    ("/api/v5/queues", Scope::Connections),
-    ("/api/v5/refusals", Scope::Connections),
-    ("/api/v5/request", Scope::Publish),
-    ("/api/v5/rule_events", Scope::DataIntegration),
-    ("/api/v5/rule_test", Scope::DataIntegration),
-    ("/api/v5/rules", Scope::DataIntegration),
-    ("/api/v5/schema_registry", Scope::DataIntegration),
-    ("/api/v5/sessions_count", Scope::Connections),
-    ("/api/v5/slow_subscriptions", Scope::Monitoring),
-    ("/api/v5/sources", Scope::DataIntegration),
-    ("/api/v5/sources_probe", Scope::DataIntegration),
-    ("/api/v5/stats", Scope::Monitoring),
-    ("/api/v5/statsd", Scope::System),
-    ("/api/v5/store", Scope::System),
-    ("/api/v5/stream", Scope::Connections),
-    ("/api/v5/streams", Scope::Connections),
-    ("/api/v5/subscribe", Scope::Connections),
-    ("/api/v5/subscriptions", Scope::Connections),
-    ("/api/v5/topics", Scope::Connections),
-    ("/api/v5/trace", Scope::Monitoring),
-    ("/api/v5/watch", Scope::Monitoring),
-    ("/cluster", Scope::ClusterOperations),
-    ("/config", Scope::System),
-    ("/log", Scope::System),
-    ("/metrics", Scope::Monitoring),
-    ("/store", Scope::System),
-];
+/// What an operation requires of a key's scopes. The role applies as well.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequiredScope {
+    None,
+    One(Scope),
+    /// A key without scopes, because the operation can grant full access or is no part of any scope.
+    Unrestricted,
+}
 
 impl Scope {
     /// All scopes, in alphabetical order.
@@ -167,19 +92,6 @@ impl Scope {
         }
     }
 
-    /// The scope that a path belongs to, if any.
-    pub(crate) fn of(path: &str) -> Option<Self> {
-        let is_below = |prefix: &str| {
-            let rest = path.strip_prefix(prefix);
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
-        if path == "/api/v5/load_rebalance/availability_check" {
-            return None;
-        }
-        let found = PREFIXES.iter().find(|(prefix, _)| is_below(prefix));
-        found.map(|(_, scope)| *scope)
-    }
-
     const fn bit(self) -> u16 {
         1 << self as u16
     }
@@ -215,14 +127,13 @@ impl Scopes {
         all.filter(move |scope| self.0.is_none_or(|bits| bits & scope.bit() != 0))
     }
 
-    /// The error message if these scopes do not cover `path`.
-    pub(crate) fn refusal(self, path: &str) -> Option<String> {
-        let scope = Scope::of(path);
-        if self.is_unrestricted() || UNSCOPED.contains(&path) {
-            return None;
-        }
-        let is_granted = scope.is_some_and(|scope| self.contains(scope));
-        let required = scope.map_or("no scope", Scope::name);
+    /// The error message if these scopes are not sufficient.
+    pub(crate) fn refusal(self, required: RequiredScope) -> Option<String> {
+        let (is_granted, required) = match required {
+            RequiredScope::None => return None,
+            RequiredScope::One(scope) => (self.contains(scope), scope.name()),
+            RequiredScope::Unrestricted => (self.is_unrestricted(), "no scope"),
+        };
         (!is_granted).then(|| {
             format!(
                 "a key with the scopes {self} may not make this request, which belongs to {required}"
@@ -261,30 +172,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scope_covers_all_paths_below_its_prefixes() {
-        for (path, scope) in [
-            ("/api/v5/monitor/nodes/{node}", Some(Scope::Monitoring)),
-            ("/api/v5/monitor_current", Some(Scope::Monitoring)),
-            ("/api/v5/mqtt/retainer/messages", Some(Scope::Connections)),
-            ("/api/v5/authorization/cache", Some(Scope::AccessControl)),
-            ("/store/checkpoints", Some(Scope::System)),
-            ("/log/level", Some(Scope::System)),
-            ("/api/v5/clientsandmore", None),
-            ("/api/v5/error_codes", None),
-        ] {
-            assert_eq!(Scope::of(path), scope, "{path}");
-        }
-    }
-
-    #[test]
-    fn a_scoped_key_is_denied_other_and_unknown_paths() {
+    fn a_scoped_key_is_denied_other_scopes() {
         let scopes: Scopes = "publish, audit".parse().expect("valid");
         assert_eq!(scopes.to_string(), "audit,publish");
-        assert_eq!(scopes.refusal("/api/v5/audit"), None);
-        assert_eq!(scopes.refusal(""), None, "an unmatched path needs no scope");
-        for path in ["/api/v5/clients", "/metrics", "/api/v5/new"] {
-            assert!(scopes.refusal(path).is_some(), "{path}");
-            assert_eq!(Scopes::default().refusal(path), None, "{path}");
+        assert_eq!(scopes.refusal(RequiredScope::One(Scope::Audit)), None);
+        assert_eq!(scopes.refusal(RequiredScope::None), None);
+        for required in [
+            RequiredScope::One(Scope::System),
+            RequiredScope::Unrestricted,
+        ] {
+            assert!(scopes.refusal(required).is_some(), "{required:?}");
+            assert_eq!(Scopes::default().refusal(required), None, "{required:?}");
         }
         assert_eq!("publish,all".parse::<Scopes>(), Err(KeyError::Scope));
         let none = core::iter::empty::<Scope>();

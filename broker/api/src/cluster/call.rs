@@ -74,7 +74,7 @@ pub(super) fn write_caller(caller: Option<&Caller>, headers: &mut HeaderMap) -> 
 
 /// The parameters of a request, still percent-encoded.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Query(Vec<String>);
+pub(crate) struct Query(Vec<String>);
 
 impl Query {
     pub(super) fn of(uri: &Uri) -> Self {
@@ -88,7 +88,7 @@ impl Query {
     }
 
     /// The decoded value of a parameter.
-    pub(super) fn get(&self, name: &str) -> Option<String> {
+    pub(crate) fn get(&self, name: &str) -> Option<String> {
         let pairs =
             extract::Query::<Vec<(String, String)>>::try_from_uri(&self.to_uri("/")).ok()?;
         pairs

@@ -20,7 +20,7 @@ const MERGED_BY_MAX: [&str; 8] = [
 
 /// How the other responses are merged into the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Merge {
+pub(crate) enum Merge {
     /// The others are ignored.
     First,
     /// Objects of metrics are summed, and arrays with a row per node are concatenated.

@@ -12,15 +12,13 @@ use tokio::time::sleep;
 
 use super::ApiAuth;
 use crate::auth::Caller;
+use crate::operation::Declaration;
 use crate::request::{ErrorCode, Problem, time};
 
 /// The longest that a stream continues after its caller is revoked.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The prefix of the routes whose responses can stream for days.
-const WATCH: &str = "/api/v5/watch";
-
-/// Middleware that checks the caller again at the end of the request body, and during a `/watch` stream.
+/// Middleware that checks the caller again at the end of the request body, and during a stream that asks for it.
 ///
 /// A client can hold back its body for any length of time, and so outlast the revocation of its key.
 pub(crate) async fn enforce_revocation(
@@ -31,7 +29,8 @@ pub(crate) async fn enforce_revocation(
     let Some(caller) = request.extensions().get::<Caller>().cloned() else {
         return next.run(request).await;
     };
-    if request.uri().path().starts_with(WATCH) {
+    let declaration = request.extensions().get::<Declaration>();
+    if declaration.is_some_and(|it| it.ends_on_revocation) {
         let response = next.run(request).await;
         return auth.until_revoked(caller, response);
     }

@@ -164,6 +164,7 @@ pub(crate) struct CatalogueEntry {
     description: &'static str,
 }
 
+declare!(error_codes: access = Viewer, scope = None, cluster = Local);
 /// List all error codes
 #[utoipa::path(get, path = "/error_codes", tag = "Errors", responses((status = 200, body = [CatalogueEntry])))]
 pub(crate) async fn error_codes() -> Json<Vec<CatalogueEntry>> {

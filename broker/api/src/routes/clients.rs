@@ -288,6 +288,7 @@ impl Row {
     }
 }
 
+declare!(list_clients: access = Viewer, scope = Connections, cluster = ByQuery(|query| if query.get("sort").is_some() { Gather(Backlog) } else { Pages { has_cursor: true } }));
 /// List connected clients and offline sessions
 ///
 /// A client that exists while all pages are read appears exactly once.
@@ -310,6 +311,7 @@ pub(crate) async fn list_clients(
     Ok(Json(ClientsPage { data, meta }))
 }
 
+declare!(list_clients_v2: access = Viewer, scope = Connections, cluster = ByQuery(|query| if query.get("sort").is_some() { Gather(Backlog) } else { Pages { has_cursor: true } }));
 /// List clients, under the path that EMQX has for paging by cursor
 #[utoipa::path(get, path = "/clients_v2", tag = "Clients", params(ClientsQuery), responses((status = 200, body = ClientsPage)))]
 pub(crate) async fn list_clients_v2(
@@ -328,6 +330,7 @@ pub(crate) fn clients(reply: AdminReply) -> Option<ListPage<ClientView>> {
     }
 }
 
+declare!(show_client: access = Viewer, scope = Connections, cluster = Owner);
 /// Show a client
 #[utoipa::path(get, path = "/clients/{clientid}", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = Client)))]
 pub(crate) async fn show_client(
@@ -343,6 +346,7 @@ pub(crate) async fn show_client(
     Ok(Json(client))
 }
 
+declare!(count_sessions: access = Viewer, scope = Connections, cluster = Gather(Sum));
 /// Count the sessions, connected and offline
 #[utoipa::path(get, path = "/sessions_count", tag = "Clients", responses((status = 200, body = u64, content_type = "application/json")))]
 pub(crate) async fn count_sessions(broker: BrokerHandle) -> Json<u64> {
@@ -359,6 +363,7 @@ pub(crate) struct KeepAliveChange {
 
 impl Audited for KeepAliveChange {}
 
+declare!(change_keep_alive: access = Administrator, scope = Connections, cluster = Owner);
 /// Change the keep alive of a connected client
 ///
 /// It applies until the connection ends. The client is not notified.
@@ -390,6 +395,7 @@ pub(crate) fn no_client() -> Problem {
     Problem::new(ErrorCode::ClientidNotFound, message)
 }
 
+declare!(kick_client: access = Administrator, scope = Connections, cluster = Owner);
 /// Disconnect a client and end its session
 ///
 /// The client gets 0x98, Administrative action, and may reconnect. Its queued messages are lost, and its will is published.
@@ -404,6 +410,7 @@ pub(crate) async fn kick_client(
         .ok_or_else(no_client)
 }
 
+declare!(kick_clients: access = Administrator, scope = Connections, cluster = Broadcast(First));
 /// Disconnect several clients and end their sessions
 ///
 /// At most 10000 client IDs. Those without a session are ignored.
@@ -418,6 +425,7 @@ pub(crate) async fn kick_clients(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(clear_acl_cache: access = Administrator, scope = AccessControl, cluster = Local);
 /// Clear the authorization cache
 ///
 /// Otherwise a backend's decision is cached for `authorization.cache.ttl`, or until a relevant rule changes. In a cluster, all nodes clear
@@ -430,6 +438,7 @@ pub(crate) async fn clear_acl_cache(broker: BrokerHandle) -> Result<StatusCode, 
         .ok_or_else(Problem::shard_timeout)
 }
 
+declare!(clear_client_acl_cache: access = Administrator, scope = Connections, cluster = Owner);
 /// Clear the authorization cache of one client
 #[utoipa::path(delete, path = "/clients/{clientid}/authorization/cache", operation_id = "forget_rights_of", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 204, description = "Cleared")))]
 pub(crate) async fn clear_client_acl_cache(
@@ -445,6 +454,7 @@ pub(crate) async fn clear_client_acl_cache(
         .ok_or_else(no_client)
 }
 
+declare!(list_client_subscriptions: access = Viewer, scope = Connections, cluster = Owner);
 /// List all subscriptions of a client
 #[utoipa::path(get, path = "/clients/{clientid}/subscriptions", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = [Subscription])))]
 pub(crate) async fn list_client_subscriptions(

@@ -169,6 +169,7 @@ fn configuration(broker: &BrokerHandle) -> BTreeMap<String, Option<String>> {
         .collect()
 }
 
+declare!(show_demo: access = Viewer, scope = System, cluster = Local);
 /// Show the state of the demo
 #[utoipa::path(get, path = "/demo", tag = "Demo", responses((status = 200, body = DemoStatus)))]
 pub(crate) async fn show_demo(
@@ -183,6 +184,7 @@ pub(crate) async fn show_demo(
     })
 }
 
+declare!(start_demo: access = Administrator, scope = System, cluster = Local);
 /// Start the demo: simulated devices below `demo/fleet/`, a rule, a flow and a stream
 ///
 /// It adds no listener, user or ACL rule. The devices connect from inside the broker, as the user `skein:demo`.
@@ -208,6 +210,7 @@ pub(crate) async fn start_demo(
     Ok(show_demo(Extension(integration.clone()), Extension(fleet)).await)
 }
 
+declare!(remove_demo: access = Administrator, scope = System, cluster = Local);
 /// Remove the demo: its devices, its rules, and its stream with the messages
 #[utoipa::path(delete, path = "/demo", tag = "Demo", responses((status = 204, description = "Removed, or not installed")))]
 pub(crate) async fn remove_demo(

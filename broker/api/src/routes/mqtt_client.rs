@@ -35,6 +35,7 @@ pub(crate) struct MqttClientQuery {
     as_device: bool,
 }
 
+declare!(open_mqtt_client: access = Administrator, scope = System, cluster = Local, audited = Always, is_websocket = true);
 /// Open an MQTT connection over WebSocket; only for administrators without scopes
 ///
 /// Bans and the ACL apply. A browser, which can't set `Authorization`, offers the subprotocols `mqtt` and `bearer.<token in hexadecimal>`.

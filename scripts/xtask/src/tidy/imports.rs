@@ -8,7 +8,7 @@ const ORDERS: &[(&str, &str)] = &[
     ("broker/access", "acl csv credentials backend authn policy"),
     (
         "broker/api",
-        "erased request auth audit cluster middleware routes router",
+        "erased request auth audit cluster operation middleware routes router",
     ),
     (
         "broker/control",

@@ -171,6 +171,7 @@ async fn change(broker: &BrokerHandle, change: RulesChange) -> Result<StatusCode
     changed.map(|_| StatusCode::NO_CONTENT).ok_or_else(no_rules)
 }
 
+declare!(list_rules: access = Viewer, scope = AccessControl, cluster = Local);
 /// List clients or users with their ACL rules, ordered by name
 #[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/{kind}", tag = "Rules", params(("kind" = String, Path, description = "`clients` or `users`"), NamesQuery, OwnersFilter), responses((status = 200, body = RulesPage)))]
 pub(crate) async fn list_rules(
@@ -199,6 +200,7 @@ pub(crate) async fn list_rules(
     .await
 }
 
+declare!(add_rules: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Add ACL rules for clients or users atomically
 ///
 /// They apply immediately, also to existing subscriptions.
@@ -220,6 +222,7 @@ pub(crate) async fn add_rules(
     change(&broker, RulesChange::Set(lists, on_existing)).await
 }
 
+declare!(show_rules: access = Viewer, scope = AccessControl, cluster = Local);
 /// Show the ACL rules of a client or a user
 #[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), responses((status = 200, body = OwnRules)))]
 pub(crate) async fn show_rules(
@@ -233,6 +236,7 @@ pub(crate) async fn show_rules(
     }
 }
 
+declare!(replace_rules: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Replace the ACL rules of a client or a user
 #[utoipa::path(put, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), request_body = OwnRules, responses((status = 204, description = "Applied")))]
 pub(crate) async fn replace_rules(
@@ -250,6 +254,7 @@ pub(crate) async fn replace_rules(
     change(&broker, RulesChange::Set(vec![list], OnExisting::Replace)).await
 }
 
+declare!(delete_rules: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Delete the ACL rules of a client or a user
 #[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_rules(
@@ -259,6 +264,7 @@ pub(crate) async fn delete_rules(
     change(&broker, RulesChange::Remove(scope(&kind)?, name.into())).await
 }
 
+declare!(show_rules_of_all: access = Viewer, scope = AccessControl, cluster = Local);
 /// Show the ACL rules for all clients, which are evaluated after those of clients and users
 #[utoipa::path(get, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", responses((status = 200, body = OwnRules)))]
 pub(crate) async fn show_rules_of_all(broker: BrokerHandle) -> Result<Json<OwnRules>, Problem> {
@@ -266,6 +272,7 @@ pub(crate) async fn show_rules_of_all(broker: BrokerHandle) -> Result<Json<OwnRu
     Ok(Json(OwnRules::new(RuleScope::All, "", &rules)))
 }
 
+declare!(replace_rules_of_all: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Set the ACL rules for all clients; by default they replace the existing ones
 #[utoipa::path(post, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", params(AddQuery), request_body = OwnRules, responses((status = 204, description = "Applied")))]
 pub(crate) async fn replace_rules_of_all(
@@ -278,12 +285,14 @@ pub(crate) async fn replace_rules_of_all(
     change(&broker, RulesChange::Set(lists, on_existing)).await
 }
 
+declare!(delete_rules_of_all: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Delete the ACL rules for all clients
 #[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_rules_of_all(broker: BrokerHandle) -> Result<StatusCode, Problem> {
     change(&broker, RulesChange::Remove(RuleScope::All, Box::default())).await
 }
 
+declare!(delete_all_rules: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Delete every ACL rule in the built-in database
 #[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules", tag = "Rules", responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_all_rules(broker: BrokerHandle) -> Result<StatusCode, Problem> {

@@ -27,6 +27,7 @@ impl Audited for AuthenticatorId {
     }
 }
 
+declare!(create_authenticator: access = Administrator, scope = AccessControl, cluster = Local);
 /// Append an authenticator to the chain
 ///
 /// The body has EMQX's flat keys, such as `{"mechanism": "password_based", "backend": "http", "url": "..."}`.
@@ -39,6 +40,7 @@ pub(crate) async fn create_authenticator(
     show_authenticator(context, PathParams(id)).await
 }
 
+declare!(replace_authenticator: access = Administrator, scope = AccessControl, cluster = Local);
 /// Replace the settings of an authenticator
 ///
 /// `******` keeps a secret.
@@ -53,6 +55,7 @@ pub(crate) async fn replace_authenticator(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(delete_authenticator: access = Administrator, scope = AccessControl, cluster = Local);
 /// Delete an authenticator
 ///
 /// The users of the built-in database are kept.
@@ -65,6 +68,7 @@ pub(crate) async fn delete_authenticator(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(move_authenticator: access = Administrator, scope = AccessControl, cluster = Local);
 /// Move an authenticator to `front`, `rear`, `before:ID` or `after:ID`
 #[utoipa::path(put, path = "/authentication/{id}/position/{position}", tag = "Access", params(("id" = String, Path,), ("position" = String, Path,)), responses((status = 204, description = "Moved")))]
 pub(crate) async fn move_authenticator(
@@ -76,6 +80,7 @@ pub(crate) async fn move_authenticator(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(reorder_authenticators: access = Administrator, scope = AccessControl, cluster = Local);
 /// Set the order of all authenticators
 #[utoipa::path(put, path = "/authentication/order", tag = "Access", request_body = [AuthenticatorId], responses((status = 204, description = "Applied")))]
 pub(crate) async fn reorder_authenticators(

@@ -211,6 +211,7 @@ impl From<BanError> for Problem {
     }
 }
 
+declare!(list_bans: access = Viewer, scope = Connections, cluster = Local);
 /// List bans
 ///
 /// Those in `banned.file` are not included.
@@ -236,6 +237,7 @@ pub(crate) async fn list_bans(
     Ok(Json(Bans { data, meta }))
 }
 
+declare!(unban_all: access = Administrator, scope = Connections, cluster = Local, changes_database = true);
 /// Delete all bans, except those in `banned.file`
 #[utoipa::path(delete, path = "/banned", tag = "Bans", responses((status = 204, description = "Lifted")))]
 pub(crate) async fn unban_all(broker: BrokerHandle, uri: Uri) -> Result<StatusCode, Problem> {
@@ -249,6 +251,7 @@ pub(crate) async fn unban_all(broker: BrokerHandle, uri: Uri) -> Result<StatusCo
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(ban: access = Administrator, scope = Connections, cluster = Local, changes_database = true);
 /// Add a ban, and disconnect the clients that match it
 #[utoipa::path(post, path = "/banned", tag = "Bans", request_body = BanView, responses((status = 200, body = BanView)))]
 pub(crate) async fn ban(
@@ -264,6 +267,7 @@ pub(crate) async fn ban(
     Ok(Json(ban.into()))
 }
 
+declare!(ban_many: access = Administrator, scope = Connections, cluster = Local, changes_database = true);
 /// Add several bans atomically
 ///
 /// A ban replaces an earlier one for the same value. Expired bans are skipped.
@@ -286,6 +290,7 @@ pub(crate) async fn ban_many(
     Ok(Json(ManyBans { added }))
 }
 
+declare!(unban: access = Administrator, scope = Connections, cluster = Local, changes_database = true);
 /// Delete a ban
 #[utoipa::path(delete, path = "/banned/{as}/{who}", tag = "Bans", params(("as" = String, Path,), ("who" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn unban(

@@ -73,6 +73,7 @@ pub(crate) struct DevicesPage {
     meta: PageMeta,
 }
 
+declare!(list_devices: access = Viewer, scope = AccessControl, cluster = Local);
 /// List enrolled devices, ordered by ID
 ///
 /// A request examines at most 5000 users, so a page can be short or empty although another follows. Follow `cursor` until it is missing.
@@ -118,6 +119,7 @@ pub(crate) async fn list_devices(
     Ok(Json(DevicesPage { data, meta }))
 }
 
+declare!(show_device: access = Viewer, scope = AccessControl, cluster = Local);
 /// Show an enrolled device
 #[utoipa::path(get, path = "/devices/{clientid}", tag = "Devices", params(("clientid" = String, Path,)), responses((status = 200, body = Device)))]
 pub(crate) async fn show_device(

@@ -300,6 +300,7 @@ impl Comparison {
     }
 }
 
+declare!(preview_access: access = Administrator, scope = AccessControl, cluster = Gather(Preview));
 /// Count the connected clients, subscriptions and publishers that a change would cut off
 ///
 /// Nothing is saved, and no backend is asked about a client. Publishes are sampled for two seconds. Wills and offline sessions are not considered.

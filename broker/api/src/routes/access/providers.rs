@@ -269,6 +269,7 @@ async fn find(
     })
 }
 
+declare!(list_authenticators: access = Viewer, scope = AccessControl, cluster = Local);
 /// List the authenticator chain, in order
 #[utoipa::path(get, path = "/authentication", tag = "Access", responses((status = 200, body = [AuthenticatorView])))]
 pub(crate) async fn list_authenticators(context: Context) -> Json<Vec<AuthenticatorView>> {
@@ -277,6 +278,7 @@ pub(crate) async fn list_authenticators(context: Context) -> Json<Vec<Authentica
     Json(all.into_iter().map(view).collect())
 }
 
+declare!(show_authenticator: access = Viewer, scope = AccessControl, cluster = Local);
 /// Show an authenticator
 #[utoipa::path(get, path = "/authentication/{id}", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = AuthenticatorView)))]
 pub(crate) async fn show_authenticator(
@@ -287,6 +289,7 @@ pub(crate) async fn show_authenticator(
     Ok(Json(AuthenticatorView::new(provider, &context)))
 }
 
+declare!(authenticator_status: access = Viewer, scope = AccessControl, cluster = Gather(Status));
 /// Show an authenticator's health, and its allow and deny counts
 #[utoipa::path(get, path = "/authentication/{id}/status", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = AuthenticatorStatus)))]
 pub(crate) async fn authenticator_status(
@@ -318,6 +321,7 @@ pub(crate) async fn authenticator_status(
     }))
 }
 
+declare!(list_sources: access = Viewer, scope = AccessControl, cluster = Local);
 /// List the ACL sources, in order
 #[utoipa::path(get, path = "/authorization/sources", tag = "Access", responses((status = 200, body = SourcesView)))]
 pub(crate) async fn list_sources(context: Context) -> Json<SourcesView> {
@@ -327,6 +331,7 @@ pub(crate) async fn list_sources(context: Context) -> Json<SourcesView> {
     Json(SourcesView { sources })
 }
 
+declare!(show_source: access = Viewer, scope = AccessControl, cluster = Local);
 /// Show an ACL source
 #[utoipa::path(get, path = "/authorization/sources/{id}", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = SourceView)))]
 pub(crate) async fn show_source(
@@ -337,6 +342,7 @@ pub(crate) async fn show_source(
     Ok(Json(SourceView::new(provider, &context)))
 }
 
+declare!(source_status: access = Viewer, scope = AccessControl, cluster = Gather(Status));
 /// Show an ACL source's health, and its allow and deny counts
 #[utoipa::path(get, path = "/authorization/sources/{id}/status", tag = "Access", params(("id" = String, Path,)), responses((status = 200, body = SourceStatus)))]
 pub(crate) async fn source_status(

@@ -36,6 +36,7 @@ pub(crate) struct AclSourceMove {
 
 impl Audited for AclSourceMove {}
 
+declare!(create_acl_source: access = Administrator, scope = AccessControl, cluster = Local);
 /// Add an ACL source in front of the others
 ///
 /// The body has EMQX's flat keys, such as `{"type": "file", "rules": "..."}`.
@@ -51,6 +52,7 @@ pub(crate) async fn create_acl_source(
     edited.await.map(|()| StatusCode::NO_CONTENT)
 }
 
+declare!(replace_acl_source: access = Administrator, scope = AccessControl, cluster = Local);
 /// Replace the settings of an ACL source
 ///
 /// `******` keeps a secret.
@@ -65,6 +67,7 @@ pub(crate) async fn replace_acl_source(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(delete_acl_source: access = Administrator, scope = AccessControl, cluster = Local);
 /// Delete an ACL source
 ///
 /// Without any source, clients may do everything. The rules of the built-in database are kept.
@@ -77,6 +80,7 @@ pub(crate) async fn delete_acl_source(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(move_acl_source: access = Administrator, scope = AccessControl, cluster = Local);
 /// Move an ACL source
 #[utoipa::path(post, path = "/authorization/sources/{id}/move", tag = "Access", params(("id" = String, Path,)), request_body = AclSourceMove, responses((status = 204, description = "Moved")))]
 pub(crate) async fn move_acl_source(
@@ -89,6 +93,7 @@ pub(crate) async fn move_acl_source(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(reorder_acl_sources: access = Administrator, scope = AccessControl, cluster = Local);
 /// Set the order of all ACL sources
 #[utoipa::path(put, path = "/authorization/sources/order", tag = "Access", request_body = [AclSourceId], responses((status = 204, description = "Applied")))]
 pub(crate) async fn reorder_acl_sources(

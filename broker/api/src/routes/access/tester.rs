@@ -156,6 +156,7 @@ impl AclQuery {
     }
 }
 
+declare!(check_acl: access = Viewer, scope = AccessControl, cluster = Local);
 /// Test whether the ACL lets a client publish or subscribe
 ///
 /// External sources are not queried. What authentication would add (superuser, attributes, the rules in a token) is not considered.
@@ -172,6 +173,7 @@ pub(crate) async fn check_acl(
     Ok(Json(AclVerdict { result, reason }))
 }
 
+declare!(check_live_acl: access = Administrator, scope = AccessControl, cluster = Local);
 /// Test the ACL, including external sources
 ///
 /// If the client is connected to this node, its real identity replaces `username`, `peerhost` and `listener`.
@@ -203,6 +205,7 @@ pub(crate) async fn check_live_acl(
     }))
 }
 
+declare!(check_login: access = Administrator, scope = AccessControl, cluster = Local);
 /// Test credentials against the authenticator chain
 ///
 /// Backends are queried. Certificates, SCRAM, connection limits and the back-off after failed logins are not considered.

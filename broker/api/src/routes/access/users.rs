@@ -190,6 +190,7 @@ fn page<T>(
     Ok(UsersPage { data, meta })
 }
 
+declare!(list_users: access = Viewer, scope = AccessControl, cluster = Local);
 /// List users, ordered by name
 #[utoipa::path(get, path = "/authentication/{id}/users", tag = "Users", params(("id" = String, Path, description = "`password_based:built_in_database`"), NamesQuery, UsersFilter), responses((status = 200, body = UsersPage<UserView>)))]
 pub(crate) async fn list_users(
@@ -208,6 +209,7 @@ pub(crate) async fn list_users(
         .map(Json)
 }
 
+declare!(add_user: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Create a user, which can connect immediately
 #[utoipa::path(post, path = "/authentication/{id}/users", tag = "Users", params(("id" = String, Path,)), request_body = NewUser, responses((status = 201, body = UserView)))]
 pub(crate) async fn add_user(
@@ -239,6 +241,7 @@ pub(crate) async fn add_user(
     Ok((StatusCode::CREATED, Json(added.await?)))
 }
 
+declare!(show_user: access = Viewer, scope = AccessControl, cluster = Local);
 /// Show a user
 #[utoipa::path(get, path = "/authentication/{id}/users/{user_id}", tag = "Users", params(("id" = String, Path,), ("user_id" = String, Path,)), responses((status = 200, body = UserView)))]
 pub(crate) async fn show_user(
@@ -257,6 +260,7 @@ pub(crate) async fn show_user(
     }))
 }
 
+declare!(change_user: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Change a user
 ///
 /// Its connected clients stay connected.
@@ -305,6 +309,7 @@ pub(crate) async fn change_user(
     changed.await.map(Json)
 }
 
+declare!(delete_user: access = Administrator, scope = AccessControl, cluster = ByQuery(|query| if query.get("disconnect").as_deref() == Some("true") { Broadcast(First) } else { Local }), changes_database = true);
 /// Delete a user
 ///
 /// Its connected clients stay connected, unless `disconnect` is set.
@@ -356,6 +361,7 @@ async fn disconnect(broker: &BrokerHandle, name: &str) -> Result<bool, Problem> 
     Ok(is_found)
 }
 
+declare!(export_users: access = Administrator, scope = AccessControl, cluster = Local);
 /// List users with their password hashes; administrators only
 #[utoipa::path(get, path = "/authentication/{id}/export_users", tag = "Users", params(("id" = String, Path,), NamesQuery), responses((status = 200, body = UsersPage<UserRecord>)))]
 pub(crate) async fn export_users(

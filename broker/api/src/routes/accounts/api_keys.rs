@@ -107,6 +107,7 @@ fn find(auth: &ApiAuth, name: &str) -> Result<StoredKey, Problem> {
     key.ok_or_else(|| Problem::not_found("`api.keys` has no key of this name"))
 }
 
+declare!(list_api_keys: access = Administrator, scope = Unrestricted, cluster = Local);
 /// List API keys, except those in `api.key_file`
 #[utoipa::path(get, path = "/api_key", tag = "Accounts", responses((status = 200, body = [ApiKey])))]
 pub(crate) async fn list_api_keys(Extension(auth): Extension<ApiAuth>) -> Json<Vec<ApiKey>> {
@@ -115,6 +116,7 @@ pub(crate) async fn list_api_keys(Extension(auth): Extension<ApiAuth>) -> Json<V
     Json(keys.map(|(name, key)| key.clone().view(name)).collect())
 }
 
+declare!(create_api_key: access = Administrator, scope = Unrestricted, cluster = Local);
 /// Create an API key; the response contains its secret
 #[utoipa::path(post, path = "/api_key", tag = "Accounts", request_body = ApiKeySettings, responses((status = 200, body = ApiKey)))]
 pub(crate) async fn create_api_key(
@@ -138,6 +140,7 @@ pub(crate) async fn create_api_key(
     }))
 }
 
+declare!(show_api_key: access = Administrator, scope = Unrestricted, cluster = Local);
 /// Show an API key
 #[utoipa::path(get, path = "/api_key/{name}", tag = "Accounts", params(("name" = String, Path,)), responses((status = 200, body = ApiKey)))]
 pub(crate) async fn show_api_key(
@@ -147,6 +150,7 @@ pub(crate) async fn show_api_key(
     Ok(Json(find(&auth, &name)?.view(&name)))
 }
 
+declare!(change_api_key: access = Administrator, scope = Unrestricted, cluster = Local);
 /// Change an API key
 #[utoipa::path(put, path = "/api_key/{name}", tag = "Accounts", params(("name" = String, Path,)), request_body = ApiKeySettings, responses((status = 200, body = ApiKey)))]
 pub(crate) async fn change_api_key(
@@ -163,6 +167,7 @@ pub(crate) async fn change_api_key(
     Ok(Json(key.view(&name)))
 }
 
+declare!(delete_api_key: access = Administrator, scope = Unrestricted, cluster = Local);
 /// Delete an API key
 #[utoipa::path(delete, path = "/api_key/{name}", tag = "Accounts", params(("name" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_api_key(
@@ -183,6 +188,7 @@ pub(crate) struct ScopeView {
     desc: &'static str,
 }
 
+declare!(list_scopes: access = Viewer, scope = None, cluster = Local);
 /// List the scopes that an API key can be limited to
 #[utoipa::path(get, path = "/api_key_scopes", tag = "Login", responses((status = 200, body = [ScopeView])))]
 pub(crate) async fn list_scopes() -> Json<Vec<ScopeView>> {

@@ -67,6 +67,7 @@ impl LoginResponse {
     }
 }
 
+declare!(login: access = Public, scope = None, cluster = Local);
 /// Get a token for a dashboard user's name and password, or for those of an API key
 ///
 /// A user's token lasts for `dashboard.token_expired_time`. A key's token has the key's rights, and ends with the key, an hour
@@ -90,6 +91,7 @@ pub(crate) async fn login(
     LoginResponse::issue(&auth, caller).map(Json)
 }
 
+declare!(logout: access = AnyRole, scope = None, cluster = Local);
 /// Revoke the bearer token of this request
 #[utoipa::path(post, path = "/logout", tag = "Login", responses((status = 204, description = "Revoked")))]
 pub(crate) async fn logout(context: Context, headers: HeaderMap) -> Result<StatusCode, Problem> {

@@ -43,6 +43,7 @@ pub(crate) struct SetupLink {
     expires_in: u64,
 }
 
+declare!(show_setup: access = Public, scope = None, cluster = Local);
 /// Show whether the first administrator is still to be created. Needs no key
 #[utoipa::path(get, path = "/setup", tag = "Login", security(()), responses((status = 200, body = SetupState)))]
 pub(crate) async fn show_setup(Extension(auth): Extension<ApiAuth>) -> Json<SetupState> {
@@ -50,6 +51,7 @@ pub(crate) async fn show_setup(Extension(auth): Extension<ApiAuth>) -> Json<Setu
     Json(SetupState { required })
 }
 
+declare!(set_up: access = Public, scope = None, cluster = Local);
 /// Create an administrator with a setup link's token, and log in. Needs no key
 ///
 /// An existing user of that name becomes an administrator with the new password. All setup links end.
@@ -112,6 +114,7 @@ async fn redeem(
     LoginResponse::issue(&auth, user.caller(name)).map(Json)
 }
 
+declare!(issue_setup_link: access = Administrator, scope = Unrestricted, cluster = Local);
 /// Issue a one-time link that creates an administrator or resets a password
 #[utoipa::path(post, path = "/setup_links", tag = "Login", responses((status = 200, body = SetupLink)))]
 pub(crate) async fn issue_setup_link(

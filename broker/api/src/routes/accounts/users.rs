@@ -110,6 +110,7 @@ fn check_not_last(accounts: &Accounts, user: &User) -> Result<(), Problem> {
     Ok(())
 }
 
+declare!(show_current_user: access = AnyRole, scope = None, cluster = Local);
 /// Show the name and role of the user or API key that sends this request
 #[utoipa::path(get, path = "/current_user", tag = "Login", responses((status = 200, body = CurrentUser)))]
 pub(crate) async fn show_current_user(Extension(caller): Extension<Caller>) -> Json<CurrentUser> {
@@ -120,6 +121,7 @@ pub(crate) async fn show_current_user(Extension(caller): Extension<Caller>) -> J
     })
 }
 
+declare!(list_dashboard_users: access = Viewer, scope = Unrestricted, cluster = Local);
 /// List dashboard users
 #[utoipa::path(get, path = "/users", tag = "Accounts", responses((status = 200, body = [DashboardUser])))]
 pub(crate) async fn list_dashboard_users(
@@ -130,6 +132,7 @@ pub(crate) async fn list_dashboard_users(
     Json(users.map(|(name, user)| view(name, user)).collect())
 }
 
+declare!(create_dashboard_user: access = Administrator, scope = Unrestricted, cluster = Local);
 /// Create a dashboard user
 #[utoipa::path(post, path = "/users", tag = "Accounts", request_body = NewDashboardUser, responses((status = 200, body = DashboardUser)))]
 pub(crate) async fn create_dashboard_user(
@@ -149,6 +152,7 @@ pub(crate) async fn create_dashboard_user(
     Ok(Json(view(&new.username, &user)))
 }
 
+declare!(change_dashboard_user: access = Administrator, scope = Unrestricted, cluster = Local);
 /// Change the role or description of a dashboard user
 #[utoipa::path(put, path = "/users/{username}", tag = "Accounts", params(("username" = String, Path,)), request_body = DashboardUserChange, responses((status = 200, body = DashboardUser)))]
 pub(crate) async fn change_dashboard_user(
@@ -169,6 +173,7 @@ pub(crate) async fn change_dashboard_user(
     Ok(Json(view(&name, &user)))
 }
 
+declare!(delete_dashboard_user: access = Administrator, scope = Unrestricted, cluster = Local);
 /// Delete a dashboard user, other than oneself and the last administrator
 #[utoipa::path(delete, path = "/users/{username}", tag = "Accounts", params(("username" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_dashboard_user(
@@ -185,6 +190,7 @@ pub(crate) async fn delete_dashboard_user(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(change_password: access = Viewer, scope = Unrestricted, cluster = Local);
 /// Change the password of a dashboard user, which ends its logins
 ///
 /// Every user can change its own. Administrators can reset those of others.

@@ -70,6 +70,7 @@ pub(crate) struct SessionImported {
     subscriptions_refused: Vec<Box<str>>,
 }
 
+declare!(import_session: access = Administrator, scope = Connections, cluster = Import);
 /// Import an offline session with its subscriptions and queued messages
 ///
 /// It is durable and replicated when the response is sent. No rule runs, and the ACL applies when the client resumes it. A repeated request adds only

@@ -160,6 +160,7 @@ async fn read(
     }))
 }
 
+declare!(list_queued: access = Viewer, scope = Connections, cluster = Owner);
 /// List the next messages in a client's queue
 ///
 /// Messages on disk are included. Pages may skip or repeat messages while the client consumes its queue.
@@ -172,6 +173,7 @@ pub(crate) async fn list_queued(
     read(&broker, &client, &query, false).await
 }
 
+declare!(list_inflight: access = Viewer, scope = Connections, cluster = Owner);
 /// List a client's in-flight messages: sent and not yet acknowledged
 #[utoipa::path(get, path = "/clients/{clientid}/inflight_messages", tag = "Clients", params(("clientid" = String, Path,), MessagesQuery), responses((status = 200, body = ClientMessages)))]
 pub(crate) async fn list_inflight(

@@ -70,6 +70,7 @@ impl PartialSchema for RefusalCause {
     }
 }
 
+declare!(list_refusals: access = Viewer, scope = Connections, cluster = Gather(Refusals));
 /// List recent failed handshakes and refused CONNECTs, with cause and remedy
 ///
 /// Each shard lists its 20 newest matching entries per cause. The metrics `connection.refused.CAUSE` have the totals.

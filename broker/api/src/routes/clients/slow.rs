@@ -109,6 +109,7 @@ async fn slowest(
     Ok(slow)
 }
 
+declare!(list_slow: access = Viewer, scope = Monitoring, cluster = Gather(Slowest));
 /// List the slowest subscribers
 ///
 /// The list has clients with a delayed delivery right now, which are found on request, and with `slow_subs.enable` also recent slow
@@ -143,6 +144,7 @@ pub(crate) async fn list_slow(
     Ok(Json(SlowSubscriptions { data, meta }))
 }
 
+declare!(clear_slow: access = Administrator, scope = Monitoring, cluster = Broadcast(First));
 /// Clear the recorded slow deliveries
 #[utoipa::path(delete, path = "/slow_subscriptions", operation_id = "forget_slow", tag = "Clients", responses((status = 204, description = "Cleared")))]
 pub(crate) async fn clear_slow(broker: BrokerHandle) -> Result<StatusCode, Problem> {
@@ -153,12 +155,14 @@ pub(crate) async fn clear_slow(broker: BrokerHandle) -> Result<StatusCode, Probl
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(show_settings: access = Viewer, scope = Monitoring, cluster = Local);
 /// Show the settings for recording slow subscribers (`slow_subs`)
 #[utoipa::path(get, path = "/slow_subscriptions/settings", tag = "Clients", responses((status = 200, body = Value)))]
 pub(crate) async fn show_settings(context: Context) -> Result<Json<Value>, Problem> {
     section::read(&context, SECTION)
 }
 
+declare!(change_settings: access = Administrator, scope = Monitoring, cluster = Local);
 /// Change the settings for recording slow subscribers
 ///
 /// Such as `{"enable": true, "threshold": "200ms"}`. The change applies immediately and persists across restarts.

@@ -149,6 +149,7 @@ async fn remove_subscription(
     reason_code(broker, client, query).await.map(drop)
 }
 
+declare!(subscribe: access = Administrator, scope = Connections, cluster = Owner);
 /// Subscribe on behalf of a connected or offline client
 ///
 /// The subscription bypasses the ACL until a relevant rule changes or the client reconnects. The client is not notified.
@@ -161,6 +162,7 @@ pub(crate) async fn subscribe(
     add_subscription(&broker, &client, request).await.map(Json)
 }
 
+declare!(subscribe_bulk: access = Administrator, scope = Connections, cluster = Owner);
 /// Make several subscriptions on behalf of a client, in order
 ///
 /// If one fails, those before it remain.
@@ -177,6 +179,7 @@ pub(crate) async fn subscribe_bulk(
     Ok(Json(granted))
 }
 
+declare!(unsubscribe: access = Administrator, scope = Connections, cluster = Owner);
 /// Remove a subscription of a connected or offline client
 #[utoipa::path(post, path = "/clients/{clientid}/unsubscribe", tag = "Clients", params(("clientid" = String, Path,)), request_body = UnsubscribeRequest, responses((status = 204, description = "The \
  client no longer has the subscription")))]
@@ -189,6 +192,7 @@ pub(crate) async fn unsubscribe(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(unsubscribe_bulk: access = Administrator, scope = Connections, cluster = Owner);
 /// Remove several subscriptions of a client
 #[utoipa::path(post, path = "/clients/{clientid}/unsubscribe/bulk", tag = "Clients", params(("clientid" = String, Path,)), request_body = [UnsubscribeRequest], responses((status = 204, description = "The \
  client no longer has the subscriptions")))]

@@ -64,6 +64,7 @@ pub(crate) struct SubscriptionsPage {
     meta: PageMeta,
 }
 
+declare!(list_subscriptions: access = Viewer, scope = Connections, cluster = Pages { has_cursor: true });
 /// List subscriptions
 #[utoipa::path(get, path = "/subscriptions", tag = "Subscriptions", params(SubscriptionsQuery), responses((status = 200, body = SubscriptionsPage)))]
 pub(crate) async fn list_subscriptions(

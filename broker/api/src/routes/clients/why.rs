@@ -163,6 +163,7 @@ async fn presence(broker: &BrokerHandle, client: &str) -> Option<PresenceView> {
     Some(view)
 }
 
+declare!(why: access = Viewer, scope = Connections, cluster = Gather(Why), head = Some(Gather(Why)));
 /// Diagnose a client: show its state and its recent drops, denials and disconnects
 ///
 /// The broker keeps the last few problems of each client in memory. When many clients have problems at once, their entries may displace

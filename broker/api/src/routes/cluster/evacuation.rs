@@ -141,6 +141,7 @@ fn start(
     Ok(StatusCode::OK)
 }
 
+declare!(evacuate: access = Administrator, scope = ClusterOperations, cluster = NamedInPath);
 /// Drain a node: move all its clients and sessions to other nodes, so that it can be taken out of the cluster
 #[utoipa::path(post, path = "/load_rebalance/{node}/evacuation/start", tag = "Nodes", params(("node" = String, Path,)), request_body = EvacuationRequest, responses((status = 200, description = "Started")))]
 pub(crate) async fn evacuate(
@@ -151,6 +152,7 @@ pub(crate) async fn evacuate(
     start(&broker, &name, request, true)
 }
 
+declare!(end_evacuation: access = Administrator, scope = ClusterOperations, cluster = NamedInPath);
 /// Stop an evacuation. Partitions return to the node gradually
 #[utoipa::path(post, path = "/load_rebalance/{node}/evacuation/stop", tag = "Nodes", params(("node" = String, Path,)), responses((status = 200, description = "Stopped; \
  the node accepts clients again")))]
@@ -166,6 +168,7 @@ pub(crate) async fn end_evacuation(
         .ok_or_else(nothing)
 }
 
+declare!(rebalance: access = Administrator, scope = ClusterOperations, cluster = NamedInPath);
 /// Rebalance a node: move the sessions that exceed its share to other nodes
 #[utoipa::path(post, path = "/load_rebalance/{node}/start", tag = "Nodes", params(("node" = String, Path,)), request_body = EvacuationRequest, responses((status = 200, description = "Started")))]
 pub(crate) async fn rebalance(
@@ -176,6 +179,7 @@ pub(crate) async fn rebalance(
     start(&broker, &name, request, false)
 }
 
+declare!(end_rebalance: access = Administrator, scope = ClusterOperations, cluster = NamedInPath);
 /// Stop a rebalance; the same as `evacuation/stop`
 #[utoipa::path(post, path = "/load_rebalance/{node}/stop", tag = "Nodes", params(("node" = String, Path,)), responses((status = 200, description = "Stopped; \
  the node accepts clients again")))]
@@ -186,6 +190,7 @@ pub(crate) async fn end_rebalance(
     end_evacuation(broker, PathParams(name)).await
 }
 
+declare!(evacuation_status: access = Viewer, scope = ClusterOperations, cluster = Local);
 /// Show the status of this node's evacuation or rebalance
 #[utoipa::path(get, path = "/load_rebalance/status", tag = "Nodes", responses((status = 200, body = EvacuationStatus)))]
 pub(crate) async fn evacuation_status(broker: BrokerHandle) -> Json<EvacuationStatus> {

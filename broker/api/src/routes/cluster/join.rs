@@ -49,6 +49,7 @@ impl From<JoinError> for Problem {
     }
 }
 
+declare!(join_cluster: access = Administrator, scope = ClusterOperations, cluster = Local);
 /// Join this node to another node and its cluster
 ///
 /// Responds when the other node is up. Both need the same cluster key and cluster name.

@@ -20,6 +20,7 @@ impl From<DepartureError> for Problem {
     }
 }
 
+declare!(leave_cluster: access = Administrator, scope = ClusterOperations, cluster = Local);
 /// Leave the cluster and run standalone until the next restart
 #[utoipa::path(post, path = "/cluster/leave", tag = "Nodes", responses((status = 204, description = "The node has left the cluster")))]
 pub(crate) async fn leave_cluster(broker: BrokerHandle) -> Result<StatusCode, Problem> {
@@ -27,6 +28,7 @@ pub(crate) async fn leave_cluster(broker: BrokerHandle) -> Result<StatusCode, Pr
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(remove_node: access = Administrator, scope = ClusterOperations, cluster = Local);
 /// Remove a dead node from the cluster, by name or ID
 ///
 /// Its replicas are rebuilt elsewhere, and data that only it had is lost. If it comes back, it joins as a new member.

@@ -151,6 +151,7 @@ pub(crate) struct StatusView {
     status: NodeStatus,
 }
 
+declare!(status: access = Probe, scope = None, cluster = Local);
 /// Health check: 200 if the broker accepts clients, otherwise 503. Needs no key
 #[utoipa::path(get, path = "/status", tag = "Nodes", security(()), responses((status = 200, body = StatusView), (status = 503, body = StatusView)))]
 pub(crate) async fn status(
@@ -174,18 +175,21 @@ pub(crate) async fn status(
     )
 }
 
+declare!(availability_check: access = Probe, scope = None, cluster = Local);
 /// Health check for load balancers that were set up for EMQX: 503 while the node is drained. Needs no key
 #[utoipa::path(get, path = "/load_rebalance/availability_check", tag = "Nodes", security(()), responses((status = 200, body = StatusView), (status = 503, body = StatusView)))]
 pub(crate) async fn availability_check(broker: BrokerHandle) -> (StatusCode, Json<StatusView>) {
     status(broker, None).await
 }
 
+declare!(list_nodes: access = Viewer, scope = ClusterOperations, cluster = Gather(Nodes));
 /// List the nodes, this one first
 #[utoipa::path(get, path = "/nodes", tag = "Nodes", responses((status = 200, body = [Node])))]
 pub(crate) async fn list_nodes(broker: BrokerHandle) -> Json<Vec<Node>> {
     Json(nodes(&broker).await)
 }
 
+declare!(show_node: access = Viewer, scope = ClusterOperations, cluster = NamedInPathIfUp);
 /// Show a node
 #[utoipa::path(get, path = "/nodes/{node}", tag = "Nodes", params(("node" = String, Path,)), responses((status = 200, body = Node)))]
 pub(crate) async fn show_node(
@@ -263,6 +267,7 @@ impl From<&MemberView> for Member {
     }
 }
 
+declare!(show_cluster: access = Viewer, scope = ClusterOperations, cluster = Local);
 /// Show the cluster, which may consist of one node
 #[utoipa::path(get, path = "/cluster", tag = "Nodes", responses((status = 200, body = ClusterSummary)))]
 pub(crate) async fn show_cluster(broker: BrokerHandle) -> Json<ClusterSummary> {
@@ -291,6 +296,7 @@ pub(crate) struct CoreNode {
     replicant_nodes: Vec<String>,
 }
 
+declare!(show_topology: access = Viewer, scope = ClusterOperations, cluster = Local);
 /// List the running nodes, in the form of EMQX's topology
 #[utoipa::path(get, path = "/cluster/topology", tag = "Nodes", responses((status = 200, body = [CoreNode])))]
 pub(crate) async fn show_topology(broker: BrokerHandle) -> Json<Vec<CoreNode>> {

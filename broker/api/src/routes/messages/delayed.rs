@@ -130,6 +130,7 @@ async fn read_batch(broker: &BrokerHandle, after: Id) -> Result<Vec<DelayedView>
     }
 }
 
+declare!(list_delayed: access = Viewer, scope = Connections, cluster = Pages { has_cursor: true });
 /// List delayed messages
 ///
 /// They are grouped by shard, and ordered by due time within each shard.
@@ -192,6 +193,7 @@ fn no_message() -> Problem {
     Problem::not_found(message)
 }
 
+declare!(show_delayed: access = Viewer, scope = Connections, cluster = NamedInPath);
 /// Show a delayed message, with its payload
 #[utoipa::path(get, path = "/mqtt/delayed/messages/{node}/{msgid}", tag = "Delayed messages", params(("node" = String, Path,), ("msgid" = String, Path,)), responses((status = 200, body = DelayedMessage)))]
 pub(crate) async fn show_delayed(
@@ -209,6 +211,7 @@ pub(crate) async fn show_delayed(
     }))
 }
 
+declare!(cancel_delayed: access = Administrator, scope = Connections, cluster = NamedInPath);
 /// Cancel a delayed message
 #[utoipa::path(delete, path = "/mqtt/delayed/messages/{node}/{msgid}", tag = "Delayed messages", params(("node" = String, Path,), ("msgid" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn cancel_delayed(

@@ -37,6 +37,7 @@ pub(crate) struct Published {
     message: Option<&'static str>,
 }
 
+declare!(publish: access = Publisher, scope = Publish, cluster = Local, audited = Never);
 /// Publish a message
 ///
 /// Status 200 means that the broker has accepted the message, whether or not it has subscribers. With QoS 1 or 2, it is durable by then.
@@ -55,6 +56,7 @@ pub(crate) async fn publish(
     ))
 }
 
+declare!(publish_bulk: access = Publisher, scope = Publish, cluster = Local, audited = Never);
 /// Publish several messages in order
 ///
 /// If one of them is invalid, none is published.

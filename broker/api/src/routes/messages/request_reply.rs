@@ -64,6 +64,7 @@ pub(crate) struct ReplyMessage {
     elapsed_ms: u64,
 }
 
+declare!(send_request: access = Administrator, scope = Publish, cluster = Local, audited = Never);
 /// Publish a message and wait for the reply; only for administrators
 ///
 /// A key with scopes needs `connections` as well as `publish`. The ACL does not apply. Without a reply, the error is

@@ -100,6 +100,7 @@ impl FromStr for Cursor {
     }
 }
 
+declare!(list_retained: access = Viewer, scope = Connections, cluster = Local);
 /// List retained messages
 #[utoipa::path(get, path = "/mqtt/retainer/messages", tag = "Retained messages", params(RetainedMessagesQuery), responses((status = 200, body = RetainedMessagesPage)))]
 pub(crate) async fn list_retained(
@@ -194,6 +195,7 @@ fn no_message() -> Problem {
     Problem::not_found(message)
 }
 
+declare!(show_retained: access = Viewer, scope = Connections, cluster = Local);
 /// Show a retained message, with payload
 #[utoipa::path(get, path = "/mqtt/retainer/message/{topic}", tag = "Retained messages", params(("topic" = String, Path,)), responses((status = 200, body = RetainedMessage)))]
 pub(crate) async fn show_retained(
@@ -215,6 +217,7 @@ pub(crate) async fn show_retained(
     Err(no_message())
 }
 
+declare!(delete_retained: access = Administrator, scope = Connections, cluster = Local);
 /// Delete a retained message
 ///
 /// Subscribers are not notified.
@@ -246,6 +249,7 @@ pub(crate) struct DeletedCount {
     count: u64,
 }
 
+declare!(delete_matching: access = Administrator, scope = Connections, cluster = Local);
 /// Delete all retained messages that match a topic filter
 ///
 /// Subscribers are not notified.

@@ -42,6 +42,7 @@ struct RetainedFailure {
     reason: String,
 }
 
+declare!(import_retained: access = Administrator, scope = Connections, cluster = Local);
 /// Import retained messages
 ///
 /// At most 10000. They are stored, but not published: no subscriber gets them now, and no rule runs. Also needs the scope `publish`.

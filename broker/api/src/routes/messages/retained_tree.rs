@@ -59,6 +59,7 @@ pub(crate) struct RetainedTree {
     partial: bool,
 }
 
+declare!(list_retained_levels: access = Viewer, scope = Connections, cluster = Local);
 /// List one level of the retained topic tree, with counts
 ///
 /// With `search`, it reads all retained topics below `prefix`, for up to five seconds.

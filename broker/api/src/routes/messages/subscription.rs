@@ -37,6 +37,7 @@ pub(crate) struct SubscriptionQuery {
     duration: Option<String>,
 }
 
+declare!(stream_subscription: access = Administrator, scope = Connections, cluster = Local);
 /// Subscribe to a topic filter; only for administrators
 ///
 /// The response begins once the subscription is in force on all nodes, and has one JSON object per line for each message. If the

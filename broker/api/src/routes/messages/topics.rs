@@ -47,6 +47,7 @@ pub(crate) struct TopicsPage {
     meta: PageMeta,
 }
 
+declare!(list_topics: access = Viewer, scope = Connections, cluster = ByQuery(|query| if query.get("topic").is_some() { Local } else { Pages { has_cursor: true } }));
 /// List distinct subscribed topic filters
 ///
 /// There is one row for each node that has subscribers to a filter.
@@ -80,6 +81,7 @@ pub(crate) async fn list_topics(
     }))
 }
 
+declare!(show_topic: access = Viewer, scope = Connections, cluster = Local);
 /// Show the nodes that have subscribers to a topic filter
 #[utoipa::path(get, path = "/topics/{topic}", tag = "Subscriptions", params(("topic" = String, Path,)), responses((status = 200, body = [Topic])))]
 pub(crate) async fn show_topic(

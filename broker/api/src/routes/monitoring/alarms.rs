@@ -178,6 +178,7 @@ pub(crate) struct AlarmsPage {
     meta: PageMeta,
 }
 
+declare!(list_alarms: access = Viewer, scope = Monitoring, cluster = Pages { has_cursor: false });
 /// List active or cleared alarms
 #[utoipa::path(get, path = "/alarms", tag = "Alarms", params(AlarmsQuery), responses((status = 200, body = AlarmsPage)))]
 pub(crate) async fn list_alarms(
@@ -198,6 +199,7 @@ pub(crate) async fn list_alarms(
     }))
 }
 
+declare!(clear_alarms: access = Administrator, scope = Monitoring, cluster = Broadcast(First));
 /// Delete the history of cleared alarms
 #[utoipa::path(delete, path = "/alarms", operation_id = "forget_alarms", tag = "Alarms", responses((status = 204, description = "Deleted")))]
 pub(crate) async fn clear_alarms(broker: BrokerHandle) -> StatusCode {

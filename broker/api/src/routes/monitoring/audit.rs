@@ -25,6 +25,7 @@ pub(crate) struct AuditPage {
     meta: PageMeta,
 }
 
+declare!(list_changes: access = Viewer, scope = Audit, cluster = Local);
 /// List the audit log of changes and denials, the newest first
 ///
 /// Refused changes are included; publishing is not. Similar denials of one client are combined into one entry per minute, with their count.

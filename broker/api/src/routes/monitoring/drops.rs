@@ -114,6 +114,7 @@ struct DropExample {
     sampled: bool,
 }
 
+declare!(list_drops: access = Viewer, scope = Monitoring, cluster = Gather(Drops));
 /// Count dropped messages by reason, with recent examples
 #[utoipa::path(get, path = "/drops", tag = "Figures", responses((status = 200, body = Drops)))]
 pub(crate) async fn list_drops(broker: BrokerHandle) -> Result<Json<Drops>, Problem> {

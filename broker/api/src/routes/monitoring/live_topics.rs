@@ -90,6 +90,7 @@ impl TopicActivity {
     }
 }
 
+declare!(watch_topics: access = Viewer, scope = Monitoring, cluster = Lines, ends_on_revocation = true);
 /// Watch the topics that clients publish to
 ///
 /// The response is a stream with one JSON line per node and second. It counts against the same limits as `/watch`.

@@ -67,6 +67,7 @@ async fn collect(
     }))
 }
 
+declare!(metrics: access = Viewer, scope = Monitoring, cluster = Gather(Metrics));
 /// Show the counters since startup
 #[utoipa::path(get, path = "/metrics", tag = "Figures", params(MetricsQuery), responses((status = 200, body = Metrics)))]
 pub(crate) async fn metrics(
@@ -80,6 +81,7 @@ pub(crate) async fn metrics(
     read.await
 }
 
+declare!(stats: access = Viewer, scope = Monitoring, cluster = Gather(Metrics));
 /// Show the current gauges
 #[utoipa::path(get, path = "/stats", tag = "Figures", params(MetricsQuery), responses((status = 200, body = Metrics)))]
 pub(crate) async fn stats(
@@ -94,6 +96,7 @@ pub(crate) async fn stats(
     read.await
 }
 
+declare!(prometheus: access = Scraper, scope = Monitoring, cluster = Local);
 /// All metrics in Prometheus format
 #[utoipa::path(get, path = "/prometheus/stats", tag = "Figures", responses((status = 200, body = String, content_type = "text/plain")))]
 pub(crate) async fn prometheus(broker: BrokerHandle) -> impl IntoResponse {
@@ -101,6 +104,7 @@ pub(crate) async fn prometheus(broker: BrokerHandle) -> impl IntoResponse {
     (kind, exposition::text(&broker.scrape().await))
 }
 
+declare!(prometheus_auth: access = Scraper, scope = Monitoring, cluster = Local);
 /// The metrics of authenticators and ACL sources for Prometheus, under EMQX's names
 #[utoipa::path(get, path = "/prometheus/auth", tag = "Figures", responses((status = 200, body = String, content_type = "text/plain")))]
 pub(crate) async fn prometheus_auth(broker: BrokerHandle) -> impl IntoResponse {
@@ -108,6 +112,7 @@ pub(crate) async fn prometheus_auth(broker: BrokerHandle) -> impl IntoResponse {
     (kind, exposition::text(&broker.scrape_access().await))
 }
 
+declare!(prometheus_data_integration: access = Scraper, scope = Monitoring, cluster = Local);
 /// The metrics of rules, actions and connectors for Prometheus, under EMQX's names
 #[utoipa::path(get, path = "/prometheus/data_integration", tag = "Figures", responses((status = 200, body = String, content_type = "text/plain")))]
 pub(crate) async fn prometheus_data_integration(
@@ -117,6 +122,7 @@ pub(crate) async fn prometheus_data_integration(
     (kind, exposition::text(&integration.emqx_metrics()))
 }
 
+declare!(grafana_dashboard: access = Viewer, scope = Monitoring, cluster = Local);
 /// Download a dashboard to import into Grafana
 #[utoipa::path(get, path = "/prometheus/grafana_dashboard", tag = "Figures", responses((status = 200, body = Object)))]
 pub(crate) async fn grafana_dashboard() -> impl IntoResponse {
@@ -130,6 +136,7 @@ pub(crate) async fn grafana_dashboard() -> impl IntoResponse {
     (headers, GRAFANA_DASHBOARD)
 }
 
+declare!(node_metrics: access = Viewer, scope = ClusterOperations, cluster = NamedInPath);
 /// The counters of one node, as one object
 #[utoipa::path(get, path = "/nodes/{node}/metrics", tag = "Figures", params(("node" = String, Path,)), responses((status = 200, body = Metrics)))]
 pub(crate) async fn node_metrics(
@@ -140,6 +147,7 @@ pub(crate) async fn node_metrics(
     metrics(broker, Parameters(MetricsQuery { aggregate: true })).await
 }
 
+declare!(node_stats: access = Viewer, scope = ClusterOperations, cluster = NamedInPath);
 /// The gauges of one node, as one object
 #[utoipa::path(get, path = "/nodes/{node}/stats", tag = "Figures", params(("node" = String, Path,)), responses((status = 200, body = Metrics)))]
 pub(crate) async fn node_stats(

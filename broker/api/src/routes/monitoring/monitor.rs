@@ -132,6 +132,7 @@ async fn current(broker: &BrokerHandle) -> Result<Json<Current>, Problem> {
     }))
 }
 
+declare!(monitor: access = Viewer, scope = Monitoring, cluster = Gather(History));
 /// Show the metric history, for up to seven days
 ///
 /// The oldest interval comes first. Intervals in which the broker was not running are missing.
@@ -144,6 +145,7 @@ pub(crate) async fn monitor(
     steps(&broker, &query)
 }
 
+declare!(monitor_node: access = Viewer, scope = Monitoring, cluster = NamedInPath);
 /// Show the metric history of one node
 #[utoipa::path(get, path = "/monitor/nodes/{node}", tag = "Figures", params(("node" = String, Path,), MonitorQuery), responses((status = 200, body = [Step])))]
 pub(crate) async fn monitor_node(
@@ -155,6 +157,7 @@ pub(crate) async fn monitor_node(
     steps(&broker, &query)
 }
 
+declare!(monitor_current: access = Viewer, scope = Monitoring, cluster = Gather(Metrics));
 /// Show current gauges and rates
 ///
 /// If polled every second, rates cover the last second; on a first request, the last ten.
@@ -163,6 +166,7 @@ pub(crate) async fn monitor_current(broker: BrokerHandle) -> Result<Json<Current
     current(&broker).await
 }
 
+declare!(monitor_current_node: access = Viewer, scope = Monitoring, cluster = NamedInPath);
 /// Show current gauges and rates of one node
 #[utoipa::path(get, path = "/monitor_current/nodes/{node}", tag = "Figures", params(("node" = String, Path,)), responses((status = 200, body = Current)))]
 pub(crate) async fn monitor_current_node(

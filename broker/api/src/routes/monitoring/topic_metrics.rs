@@ -200,6 +200,7 @@ fn missing() -> Problem {
     Problem::not_found("this topic filter has no topic metrics")
 }
 
+declare!(list_counts: access = Viewer, scope = Monitoring, cluster = Gather(Status));
 /// List topic metrics
 #[utoipa::path(get, path = "/mqtt/topic_metrics", tag = "Figures", responses((status = 200, body = [TopicMetrics])))]
 pub(crate) async fn list_counts(
@@ -208,6 +209,7 @@ pub(crate) async fn list_counts(
     counter.list().await.map(Json)
 }
 
+declare!(count_topic: access = Administrator, scope = Monitoring, cluster = Broadcast(First));
 /// Start collecting metrics for a topic filter
 ///
 /// At most 64 filters can be counted. While there are any, every message costs more CPU time.
@@ -238,6 +240,7 @@ pub(crate) async fn count_topic(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(reset_counts: access = Administrator, scope = Monitoring, cluster = Broadcast(First));
 /// Reset topic metrics
 #[utoipa::path(put, path = "/mqtt/topic_metrics", tag = "Figures", request_body = CountsChange, responses((status = 204, description = "Reset")))]
 pub(crate) async fn reset_counts(
@@ -261,6 +264,7 @@ pub(crate) async fn reset_counts(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(show_counts: access = Viewer, scope = Monitoring, cluster = Gather(Status));
 /// Show the metrics of a topic filter
 #[utoipa::path(get, path = "/mqtt/topic_metrics/{topic}", tag = "Figures", params(("topic" = String, Path,)), responses((status = 200, body = TopicMetrics)))]
 pub(crate) async fn show_counts(
@@ -273,6 +277,7 @@ pub(crate) async fn show_counts(
         .ok_or_else(missing)
 }
 
+declare!(delete_topic_metrics: access = Administrator, scope = Monitoring, cluster = Broadcast(First));
 /// Stop collecting metrics for a topic filter
 #[utoipa::path(delete, path = "/mqtt/topic_metrics/{topic}", operation_id = "forget_topic", tag = "Figures", params(("topic" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_topic_metrics(

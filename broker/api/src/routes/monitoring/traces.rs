@@ -55,6 +55,7 @@ struct LogPosition {
     bytes: usize,
 }
 
+declare!(list_traces: access = Viewer, scope = Monitoring, cluster = Gather(Traces));
 /// List traces
 #[utoipa::path(get, path = "/trace", tag = "Traces", responses((status = 200, body = [Trace])))]
 pub(crate) async fn list_traces(
@@ -63,6 +64,7 @@ pub(crate) async fn list_traces(
     traces.list().map(Json)
 }
 
+declare!(start_trace: access = Administrator, scope = Monitoring, cluster = Broadcast(Traces));
 /// Start a packet trace for a client, an address, a topic or an ACL rule
 ///
 /// There can be 30 traces, and each keeps its newest 32 MB. Passwords are never recorded.
@@ -74,6 +76,7 @@ pub(crate) async fn start_trace(
     traces.add(spec).await.map(Json)
 }
 
+declare!(delete_traces: access = Administrator, scope = Monitoring, cluster = Broadcast(Traces));
 /// Stop all traces and delete their logs
 #[utoipa::path(delete, path = "/trace", tag = "Traces", responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_traces(
@@ -85,6 +88,7 @@ pub(crate) async fn delete_traces(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(delete_trace: access = Administrator, scope = Monitoring, cluster = Broadcast(Traces));
 /// Stop a trace and delete its log
 #[utoipa::path(delete, path = "/trace/{name}", tag = "Traces", params(("name" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_trace(
@@ -95,6 +99,7 @@ pub(crate) async fn delete_trace(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(stop_trace: access = Administrator, scope = Monitoring, cluster = Broadcast(Traces));
 /// Stop a trace and keep its log
 #[utoipa::path(put, path = "/trace/{name}/stop", tag = "Traces", params(("name" = String, Path,)), responses((status = 200, body = Trace)))]
 pub(crate) async fn stop_trace(
@@ -104,6 +109,7 @@ pub(crate) async fn stop_trace(
     traces.stop(&name).await.map(Json)
 }
 
+declare!(download_trace: access = Viewer, scope = Monitoring, cluster = Files, head = Some(Broadcast(Traces)));
 /// Download a trace's log, the oldest packet first
 #[utoipa::path(get, path = "/trace/{name}/download", tag = "Traces", params(("name" = String, Path,)), responses((status = 200, body = String, content_type = "text/plain")))]
 pub(crate) async fn download_trace(
@@ -134,6 +140,7 @@ pub(crate) async fn download_trace(
     Ok((head, Body::from_stream(chunks)).into_response())
 }
 
+declare!(read_trace: access = Viewer, scope = Monitoring, cluster = Local, head = Some(Broadcast(Traces)));
 /// Read a part of a trace's log
 #[utoipa::path(get, path = "/trace/{name}/log", tag = "Traces", params(("name" = String, Path,), LogQuery), responses((status = 200, body = LogPart)))]
 pub(crate) async fn read_trace(

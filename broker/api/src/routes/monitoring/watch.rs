@@ -51,6 +51,7 @@ pub(crate) struct WatchQuery {
     duration: Option<u32>,
 }
 
+declare!(watch: access = Viewer, scope = Monitoring, cluster = Lines, ends_on_revocation = true);
 /// Watch a client's packets live
 ///
 /// The response is a stream with one JSON object per line for each packet sent or received. Keys with the role `viewer` can run four

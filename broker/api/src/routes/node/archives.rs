@@ -126,6 +126,7 @@ impl From<ArchiveError> for Problem {
     }
 }
 
+declare!(make_archive: access = Administrator, scope = System, cluster = Local);
 /// Create a backup archive in the data directory: sessions, messages, users, rules, bans and configuration changes
 ///
 /// The broker keeps running. There can be at most 10 archives, and each may take at most half of the free disk space.
@@ -139,6 +140,7 @@ pub(crate) async fn make_archive(broker: BrokerHandle) -> Result<Json<ArchiveVie
     Ok(Json(ArchiveView::new(broker.node().name, archive)))
 }
 
+declare!(list_archives: access = Viewer, scope = System, cluster = Local);
 /// List archives, the newest first
 #[utoipa::path(get, path = "/data/files", tag = "Archives", params(ArchivesQuery), responses((status = 200, body = ArchivesPage)))]
 pub(crate) async fn list_archives(
@@ -155,6 +157,7 @@ pub(crate) async fn list_archives(
     }))
 }
 
+declare!(read_archive: access = Administrator, scope = System, cluster = Local);
 /// Download an archive; administrators only
 #[utoipa::path(get, path = "/data/files/{filename}", tag = "Archives", params(("filename" = String, Path,)), responses((status = 200, body = String, content_type = "application/octet-stream")))]
 pub(crate) async fn read_archive(
@@ -183,6 +186,7 @@ pub(crate) async fn read_archive(
     Ok((head, AnyBody::from_stream(chunks)).into_response())
 }
 
+declare!(delete_archive: access = Administrator, scope = System, cluster = Local);
 /// Delete an archive
 #[utoipa::path(delete, path = "/data/files/{filename}", tag = "Archives", params(("filename" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_archive(
@@ -193,6 +197,7 @@ pub(crate) async fn delete_archive(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(schedule_restore: access = Administrator, scope = System, cluster = Local);
 /// Schedule an archive to be restored at the broker's next start
 ///
 /// A running broker can't restore, because its sessions are in use. The archive is verified now; the result of the restore is logged at the
@@ -217,6 +222,7 @@ pub(crate) async fn schedule_restore(
     Ok((StatusCode::ACCEPTED, Json(ImportReport { message })))
 }
 
+declare!(cancel_restore: access = Administrator, scope = System, cluster = Local);
 /// Cancel a scheduled restore
 #[utoipa::path(delete, path = "/data/import", operation_id = "forget_chosen_archive", tag = "Archives", responses((status = 204, description = "Cancelled")))]
 pub(crate) async fn cancel_restore(broker: BrokerHandle) -> Result<StatusCode, Problem> {

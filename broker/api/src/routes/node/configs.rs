@@ -252,12 +252,14 @@ fn visible_values(context: &Context) -> Vec<ConfigValue> {
     values.map(|value| ConfigValue::from(&value)).collect()
 }
 
+declare!(list_config: access = Viewer, scope = System, cluster = Local);
 /// List all effective configuration values with their origins
 #[utoipa::path(get, path = "/configs", tag = "Configuration", responses((status = 200, body = [ConfigValue])))]
 pub(crate) async fn list_config(context: Context) -> Json<Vec<ConfigValue>> {
     Json(visible_values(&context))
 }
 
+declare!(list_pending_config: access = Viewer, scope = System, cluster = Local);
 /// List the values that wait for a restart
 #[utoipa::path(get, path = "/config/pending", tag = "Configuration", responses((status = 200, body = [PendingValue])))]
 pub(crate) async fn list_pending_config(context: Context) -> Json<Vec<PendingValue>> {
@@ -272,6 +274,7 @@ pub(crate) async fn list_pending_config(context: Context) -> Json<Vec<PendingVal
     Json(rows.collect())
 }
 
+declare!(change_config: access = Administrator, scope = System, cluster = Local);
 /// Change configuration values
 ///
 /// The change is atomic: `{"listeners.tcp.default.max_connections": 1000}`. It overrides the configuration file and persists across

@@ -165,6 +165,7 @@ fn key(id: &str) -> Result<String, Problem> {
     Ok(format!("listeners.{kind}.\"{name}\""))
 }
 
+declare!(list_listeners: access = Viewer, scope = System, cluster = Gather(Status));
 /// List listeners
 ///
 /// Stopped listeners are included.
@@ -173,6 +174,7 @@ pub(crate) async fn list_listeners(broker: BrokerHandle) -> Json<Vec<Listener>> 
     Json(all(&broker))
 }
 
+declare!(show_listener: access = Viewer, scope = System, cluster = Gather(Status));
 /// Show a listener
 #[utoipa::path(get, path = "/listeners/{id}", tag = "Listeners", params(("id" = String, Path,)), responses((status = 200, body = Listener)))]
 pub(crate) async fn show_listener(
@@ -185,6 +187,7 @@ pub(crate) async fn show_listener(
     listener.map(Json).ok_or_else(no_listener)
 }
 
+declare!(change_listener: access = Administrator, scope = System, cluster = Local);
 /// Change or create a listener
 ///
 /// The body has the listener's configuration keys: `{"bind": "0.0.0.0:1884", "max_connections": 1000}`. The change is atomic, applies
@@ -200,6 +203,7 @@ pub(crate) async fn change_listener(
     configs::change(&context, values, false).await
 }
 
+declare!(delete_listener: access = Administrator, scope = System, cluster = Local);
 /// Delete a listener
 ///
 /// Only a listener that was added at run time can be deleted; others can be stopped.
@@ -246,6 +250,7 @@ async fn set_enabled(
     configs::change(context, values, false).await
 }
 
+declare!(start_listener: access = Administrator, scope = System, cluster = Local);
 /// Start a listener
 ///
 /// This persists across restarts.
@@ -257,6 +262,7 @@ pub(crate) async fn start_listener(
     set_enabled(&context, &id, true).await
 }
 
+declare!(stop_listener: access = Administrator, scope = System, cluster = Local);
 /// Stop a listener
 ///
 /// This persists across restarts. `when_stopped` decides what happens to its clients.
@@ -268,6 +274,7 @@ pub(crate) async fn stop_listener(
     set_enabled(&context, &id, false).await
 }
 
+declare!(restart_listener: access = Administrator, scope = System, cluster = Local);
 /// Restart a listener
 #[utoipa::path(post, path = "/listeners/{id}/restart", tag = "Listeners", params(("id" = String, Path,)), responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn restart_listener(

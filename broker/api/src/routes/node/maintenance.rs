@@ -59,6 +59,7 @@ impl From<CheckpointError> for Problem {
     }
 }
 
+declare!(show_log_level: access = Viewer, scope = System, cluster = Local);
 /// Show the log level
 #[utoipa::path(get, path = "/log/level", tag = "Configuration", responses((status = 200, body = LogLevel)))]
 pub(crate) async fn show_log_level(broker: BrokerHandle) -> Json<LogLevel> {
@@ -66,6 +67,7 @@ pub(crate) async fn show_log_level(broker: BrokerHandle) -> Json<LogLevel> {
     Json(LogLevel { level })
 }
 
+declare!(change_log_level: access = Administrator, scope = System, cluster = Local);
 /// Change the log level until the next restart
 #[utoipa::path(put, path = "/log/level", tag = "Configuration", request_body = LogLevel, responses((status = 200, body = LogLevel)))]
 pub(crate) async fn change_log_level(
@@ -77,12 +79,14 @@ pub(crate) async fn change_log_level(
     Ok(show_log_level(broker).await)
 }
 
+declare!(reload_config: access = Administrator, scope = System, cluster = Local);
 /// Reload the configuration
 #[utoipa::path(put, path = "/config/reload", tag = "Configuration", responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn reload_config(broker: BrokerHandle) -> Result<Json<ConfigReport>, Problem> {
     configs::report(broker.reload_config().await)
 }
 
+declare!(create_checkpoint: access = Administrator, scope = System, cluster = Local);
 /// Create a checkpoint of all stored data
 #[utoipa::path(put, path = "/store/checkpoints", operation_id = "copy_store", tag = "Archives", request_body = CheckpointRequest, responses((status = 201, body = CheckpointView)))]
 pub(crate) async fn create_checkpoint(

@@ -24,6 +24,7 @@ fn find(broker: &BrokerHandle, name: &str) -> Result<StreamDefinition, Problem> 
         .ok_or_else(|| Problem::bad_request(message))
 }
 
+declare!(list_queue_dead_letters: access = Administrator, scope = Connections, cluster = Local);
 /// List the dead letters of a queue, the oldest first
 ///
 /// They have offsets of their own, and `publish_at` is when they became dead letters.
@@ -37,6 +38,7 @@ pub(crate) async fn list_queue_dead_letters(
     read_messages(&broker, &dead_letter_name(&name), query).await
 }
 
+declare!(purge_queue_dead_letters: access = Administrator, scope = Connections, cluster = Local);
 /// Delete the dead letters of a queue
 #[utoipa::path(delete, path = "/queue/{name}/dead_letters", tag = "Streams and queues", params(("name" = String, Path)), responses((status = 200, body = DeadLetterChange)))]
 pub(crate) async fn purge_queue_dead_letters(
@@ -51,6 +53,7 @@ pub(crate) async fn purge_queue_dead_letters(
     Ok(Json(DeadLetterChange { count, remaining }))
 }
 
+declare!(replay_queue_dead_letters: access = Administrator, scope = Connections, cluster = Local);
 /// Deliver the dead letters of a queue again
 ///
 /// They move to the end of the queue, as far as its limits allow.

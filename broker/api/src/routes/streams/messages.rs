@@ -114,6 +114,7 @@ pub(crate) struct StreamMessages {
     meta: PageMeta,
 }
 
+declare!(read_stream: access = Administrator, scope = Connections, cluster = Local);
 /// Read messages of a stream
 ///
 /// No message is settled. A page ends after about 4 MiB or two seconds, so it may be short or empty although more follow.
@@ -169,6 +170,7 @@ pub(super) async fn read_messages(
 #[serde(deny_unknown_fields)]
 pub(crate) struct NoRange {}
 
+declare!(purge_stream: access = Administrator, scope = Connections, cluster = Local);
 /// Delete all messages of a stream
 ///
 /// Offsets continue where they were.

@@ -51,6 +51,7 @@ pub(crate) struct ReplayProgress {
     end: u64,
 }
 
+declare!(replay_stream: access = Administrator, scope = DataIntegration, cluster = Local);
 /// Replay a stream through a rule
 ///
 /// One request works for about two seconds. Repeat it until `next` equals `end`.

@@ -144,6 +144,7 @@ impl UploadedFile {
     }
 }
 
+declare!(export_rules: access = Viewer, scope = AccessControl, cluster = Local);
 /// Export all ACL rules
 ///
 /// The export is a consistent snapshot.
@@ -179,6 +180,7 @@ pub(crate) async fn export_rules(
     Ok((head, Body::from_stream(parts)).into_response())
 }
 
+declare!(import_rules: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Import ACL rules
 ///
 /// The body is the output of `export_rules`, or has one JSON object per line. It replaces the rules of each client or user that it names,

@@ -154,6 +154,7 @@ fn parse_json(text: &str) -> serde_json::Result<Vec<BanView>> {
     Ok(lists.into_iter().flatten().collect())
 }
 
+declare!(preview_bans: access = Administrator, scope = Connections, cluster = Local, changes_database = true);
 /// Read a file of bans, without adding them
 ///
 /// The body is a CSV or JSON file, as `skein bans import` takes it.

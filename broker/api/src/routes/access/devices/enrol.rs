@@ -59,6 +59,7 @@ impl Audited for Enrolment {
     }
 }
 
+declare!(enrol_devices: access = Administrator, scope = AccessControl, cluster = Local);
 /// Enrol up to 10000 devices, atomically
 ///
 /// Each becomes a user of the built-in database that is bound to the client ID of the same name. Only this response contains the secrets.

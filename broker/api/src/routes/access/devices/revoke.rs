@@ -14,6 +14,7 @@ use crate::routes::context::Context;
 /// The bans of a revoked device. A certificate can supply either name.
 pub(super) const BANS: [BannedBy; 2] = [BannedBy::Username, BannedBy::ClientId];
 
+declare!(revoke_device: access = Administrator, scope = AccessControl, cluster = Broadcast(First));
 /// Revoke a device
 ///
 /// Its secret is destroyed, its client ID and user name are banned, and its session ends on every node. It stays in the list of devices.

@@ -50,6 +50,7 @@ impl Audited for SecretsRequest {
     }
 }
 
+declare!(generate_users: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Create users with random secrets, atomically
 ///
 /// Only this response contains the secrets. They are stored as salted SHA-256, which allows several thousand logins per second and core.

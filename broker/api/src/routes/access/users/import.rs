@@ -282,6 +282,7 @@ impl DigestQuery {
     }
 }
 
+declare!(import_users: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Import users atomically
 ///
 /// Existing users are replaced. A request may have 10000 users. A plain password takes 20 ms or more with the default hash. The
@@ -376,6 +377,7 @@ async fn convert_all(
     Ok(changes)
 }
 
+declare!(preview_users: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Read a file of users, without importing them
 ///
 /// The body is a file as `skein users import` takes it. The response repeats its passwords, so that the caller can import them in batches.

@@ -11,6 +11,7 @@ use broker_plugins::{Folder, Package, PluginEntry, checksum};
 use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
+use crate::operation::Declaration;
 use crate::request::{ErrorCode, PathParams, Problem, Subjects, body_error};
 use crate::routes::access::users::upload::first_part;
 use crate::routes::documents::Documents;
@@ -27,6 +28,7 @@ pub(crate) struct PluginUpload {
     plugin: String,
 }
 
+declare!(install_plugin: access = Administrator, scope = System, cluster = Local);
 /// Install or upgrade a plugin on all nodes
 ///
 /// The package must have been allowed by `skein plugins allow` on the node that is asked. A new plugin is stopped. An
@@ -101,6 +103,9 @@ fn unavailable(error: &impl core::fmt::Display) -> Problem {
     let why = format!("the package can't be stored: {error}");
     Problem::unavailable(why)
 }
+
+pub(super) const DOWNLOAD: Declaration =
+    declaration!(access = Node, scope = Unrestricted, cluster = Local);
 
 /// Serves a package to another node. This is not part of the public API.
 pub(super) async fn download(

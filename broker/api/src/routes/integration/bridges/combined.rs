@@ -8,6 +8,7 @@ use super::{Bridge, Request};
 use crate::request::{PathParams, Problem};
 use crate::routes::documents::Documents;
 
+declare!(list_combined_bridges: access = Viewer, scope = DataIntegration, cluster = Gather(Status));
 /// List the actions and sources, each merged with its connector's settings
 ///
 /// The type `http` is called `webhook` here. Make changes through `/connectors`, `/actions` and `/sources`.
@@ -35,6 +36,7 @@ pub(super) async fn list_combined_bridges(documents: Documents) -> Json<Vec<Brid
     Json(all)
 }
 
+declare!(show_combined_bridge: access = Viewer, scope = DataIntegration, cluster = Gather(Status));
 /// Show an action or a source, merged with its connector's settings
 #[utoipa::path(get, path = "/bridges/{id}", tag = "Bridges", params(("id" = String, Path, description = "`type:name`")), responses((status = 200, body = Bridge)))]
 pub(super) async fn show_combined_bridge(

@@ -99,6 +99,7 @@ pub(crate) struct SqlRuleError {
     input: String,
 }
 
+declare!(show_rule_metrics: access = Viewer, scope = DataIntegration, cluster = Gather(Status));
 /// Show the metrics of a rule
 #[utoipa::path(get, path = "/rules/{id}/metrics", tag = "Rules", params(("id" = String, Path, description = "The rule's ID")), responses((status = 200, body = SqlRuleMetrics)))]
 pub(crate) async fn show_rule_metrics(
@@ -118,6 +119,7 @@ pub(crate) async fn show_rule_metrics(
     }))
 }
 
+declare!(reset_rule_metrics: access = Administrator, scope = DataIntegration, cluster = Broadcast(First));
 /// Reset the metrics and the errors of a rule
 #[utoipa::path(put, path = "/rules/{id}/metrics/reset", tag = "Rules", params(("id" = String, Path, description = "The rule's ID")), responses((status = 204, description = "Reset")))]
 pub(crate) async fn reset_rule_metrics(
@@ -128,6 +130,7 @@ pub(crate) async fn reset_rule_metrics(
     Ok(StatusCode::NO_CONTENT)
 }
 
+declare!(list_rule_errors: access = Viewer, scope = DataIntegration, cluster = Gather(Errors));
 /// List the last ten errors of a rule with their inputs, the newest first
 #[utoipa::path(get, path = "/rules/{id}/errors", tag = "Rules", params(("id" = String, Path, description = "The rule's ID")), responses((status = 200, body = [SqlRuleError])))]
 pub(crate) async fn list_rule_errors(

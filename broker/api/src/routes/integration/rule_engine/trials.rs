@@ -28,6 +28,7 @@ pub(crate) struct RuleTest {
 
 impl Audited for RuleTest {}
 
+declare!(test_rule: access = Administrator, scope = DataIntegration, cluster = Local, audited = Never);
 /// Run a statement on a sample event
 ///
 /// Answers with the output of `SELECT`, or with the array of the outputs of `FOREACH`; with 412 if `FROM` or `WHERE` does not match.
@@ -101,6 +102,7 @@ impl From<ActionPreview> for RenderedAction {
     }
 }
 
+declare!(preview_actions: access = Administrator, scope = DataIntegration, cluster = Local, audited = Never);
 /// Fill in the placeholders of actions for a sample event
 ///
 /// Uses the first output of the statement, and sends nothing. Answers with 412 if there is no output.
@@ -168,6 +170,7 @@ pub(crate) struct DryRunReport {
     differences: Vec<DryRunDifference>,
 }
 
+declare!(dry_run_rule: access = Administrator, scope = DataIntegration, cluster = Local);
 /// Compare a changed statement with a rule on live traffic
 ///
 /// The changed statement runs no actions, and the rule goes on as it is.
@@ -220,6 +223,7 @@ pub(crate) struct RuleEvent {
     sql_example: String,
 }
 
+declare!(list_rule_events: access = Viewer, scope = DataIntegration, cluster = Local);
 /// List the events that rules can select
 #[utoipa::path(get, path = "/rule_events", tag = "Rules", responses((status = 200, body = [RuleEvent])))]
 pub(crate) async fn list_rule_events() -> Json<Vec<RuleEvent>> {

@@ -31,6 +31,7 @@ pub(crate) struct UploadQuery {
     filename: String,
 }
 
+declare!(upload_archive: access = Administrator, scope = System, cluster = Local);
 /// Upload an archive
 ///
 /// The body is the file. It is verified, and has the same limits as an archive that is created here. A key with scopes may not upload.

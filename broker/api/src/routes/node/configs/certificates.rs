@@ -97,6 +97,7 @@ fn sources(config: &[Effective]) -> Vec<(String, String)> {
     found
 }
 
+declare!(list_certificates: access = Viewer, scope = System, cluster = Local);
 /// List the certificates of listeners, backends and connectors
 ///
 /// Files are read as they are now, which may differ from what was loaded.
@@ -127,6 +128,7 @@ pub(crate) async fn list_certificates(
     .await
 }
 
+declare!(inspect_certificates: access = Administrator, scope = System, cluster = Local);
 /// Show the subject and validity period of each certificate in PEM text
 #[utoipa::path(post, path = "/config/certificates/inspect", tag = "Configuration", request_body = CertificateText, responses((status = 200, body = [CertificateInfo])))]
 pub(crate) async fn inspect_certificates(

@@ -22,6 +22,7 @@ pub(crate) struct ConfigOverride {
     access_control: bool,
 }
 
+declare!(list_overrides: access = Viewer, scope = System, cluster = Local);
 /// List the values of this node's configuration file that run-time changes override
 #[utoipa::path(get, path = "/config/overrides", tag = "Configuration", responses((status = 200, body = [ConfigOverride])))]
 pub(crate) async fn list_overrides(broker: BrokerHandle) -> Json<Vec<ConfigOverride>> {

@@ -62,6 +62,7 @@ impl From<Key> for ConfigKey {
     }
 }
 
+declare!(list_config_keys: access = Viewer, scope = System, cluster = Local);
 /// List all configuration keys with their types, defaults and descriptions
 #[utoipa::path(get, path = "/config/schema", tag = "Configuration", responses((status = 200, body = [ConfigKey])))]
 pub(crate) async fn list_config_keys() -> Json<Vec<ConfigKey>> {

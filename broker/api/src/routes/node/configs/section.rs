@@ -77,6 +77,7 @@ pub(crate) async fn write(
     change(context, values, is_dry_run).await
 }
 
+declare!(show_section: access = Viewer, scope = System, cluster = Local);
 /// Show a section of the configuration, such as `mqtt`, as one object
 #[utoipa::path(get, path = "/configs/{section}", tag = "Configuration", params(("section" = String, Path,)), responses((status = 200, body = Value)))]
 pub(crate) async fn show_section(
@@ -86,6 +87,7 @@ pub(crate) async fn show_section(
     read(&context, &name)
 }
 
+declare!(change_section: access = Administrator, scope = System, cluster = Local);
 /// Change values of a section
 ///
 /// Omitted keys keep their values; otherwise like `PUT /configs`.

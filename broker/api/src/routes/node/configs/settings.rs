@@ -155,12 +155,14 @@ impl List {
     }
 }
 
+declare!(show_authorization_settings: access = Viewer, scope = AccessControl, cluster = Local);
 /// Show `no_match`, `deny_action` and `cache` of the ACL
 #[utoipa::path(get, path = "/authorization/settings", tag = "Access", responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn show_authorization_settings(context: Context) -> Json<Value> {
     AUTHORIZATION.read(&context)
 }
 
+declare!(change_authorization_settings: access = Administrator, scope = AccessControl, cluster = Local);
 /// Change `no_match`, `deny_action` and `cache` of the ACL
 #[utoipa::path(put, path = "/authorization/settings", tag = "Access", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn change_authorization_settings(
@@ -170,12 +172,14 @@ pub(crate) async fn change_authorization_settings(
     AUTHORIZATION.write(&context, values).await
 }
 
+declare!(show_retainer_settings: access = Viewer, scope = Connections, cluster = Local);
 /// Show the settings of retained messages
 #[utoipa::path(get, path = "/mqtt/retainer", tag = "Configuration", responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn show_retainer_settings(context: Context) -> Json<Value> {
     RETAINER.read(&context)
 }
 
+declare!(change_retainer_settings: access = Administrator, scope = Connections, cluster = Local);
 /// Change the settings of retained messages
 #[utoipa::path(put, path = "/mqtt/retainer", tag = "Configuration", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn change_retainer_settings(
@@ -185,12 +189,14 @@ pub(crate) async fn change_retainer_settings(
     RETAINER.write(&context, values).await
 }
 
+declare!(show_global_zone: access = Viewer, scope = System, cluster = Local);
 /// Show `mqtt` and `flapping_detect`, the settings for clients outside of zones
 #[utoipa::path(get, path = "/configs/global_zone", tag = "Configuration", responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn show_global_zone(context: Context) -> Json<Value> {
     GLOBAL_ZONE.read(&context)
 }
 
+declare!(change_global_zone: access = Administrator, scope = System, cluster = Local);
 /// Change `mqtt` and `flapping_detect`, the settings for clients outside of zones
 #[utoipa::path(put, path = "/configs/global_zone", tag = "Configuration", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn change_global_zone(
@@ -200,12 +206,14 @@ pub(crate) async fn change_global_zone(
     GLOBAL_ZONE.write(&context, values).await
 }
 
+declare!(show_prometheus_settings: access = Viewer, scope = Monitoring, cluster = Local);
 /// Show the Prometheus settings
 #[utoipa::path(get, path = "/prometheus", tag = "Figures", responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn show_prometheus_settings(context: Context) -> Json<Value> {
     PROMETHEUS.read(&context)
 }
 
+declare!(change_prometheus_settings: access = Administrator, scope = Monitoring, cluster = Local);
 /// Change the Prometheus settings
 #[utoipa::path(put, path = "/prometheus", tag = "Figures", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn change_prometheus_settings(
@@ -215,12 +223,14 @@ pub(crate) async fn change_prometheus_settings(
     PROMETHEUS.write(&context, values).await
 }
 
+declare!(show_statsd_settings: access = Viewer, scope = System, cluster = Local);
 /// Show the `StatsD` settings
 #[utoipa::path(get, path = "/statsd", tag = "Figures", responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn show_statsd_settings(context: Context) -> Json<Value> {
     STATSD.read(&context)
 }
 
+declare!(change_statsd_settings: access = Administrator, scope = System, cluster = Local);
 /// Change the `StatsD` settings
 #[utoipa::path(put, path = "/statsd", tag = "Figures", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn change_statsd_settings(
@@ -230,12 +240,14 @@ pub(crate) async fn change_statsd_settings(
     STATSD.write(&context, values).await
 }
 
+declare!(show_opentelemetry_settings: access = Viewer, scope = System, cluster = Local);
 /// Show the `OpenTelemetry` settings
 #[utoipa::path(get, path = "/opentelemetry", tag = "Figures", responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn show_opentelemetry_settings(context: Context) -> Json<Value> {
     OPENTELEMETRY.read(&context)
 }
 
+declare!(change_opentelemetry_settings: access = Administrator, scope = System, cluster = Local);
 /// Change the `OpenTelemetry` settings
 #[utoipa::path(put, path = "/opentelemetry", tag = "Figures", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn change_opentelemetry_settings(
@@ -245,6 +257,7 @@ pub(crate) async fn change_opentelemetry_settings(
     OPENTELEMETRY.write(&context, values).await
 }
 
+declare!(show_delayed_settings: access = Viewer, scope = Connections, cluster = Local);
 /// Show the settings of delayed messages
 #[utoipa::path(get, path = "/mqtt/delayed", tag = "Configuration", responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn show_delayed_settings(context: Context) -> Json<Value> {
@@ -256,6 +269,7 @@ pub(crate) async fn show_delayed_settings(context: Context) -> Json<Value> {
     Json(settings)
 }
 
+declare!(change_delayed_settings: access = Administrator, scope = Connections, cluster = Local);
 /// Change the settings of delayed messages
 #[utoipa::path(put, path = "/mqtt/delayed", tag = "Configuration", request_body = BTreeMap<String, Value>, responses((status = 200, body = BTreeMap<String, Value>)))]
 pub(crate) async fn change_delayed_settings(
@@ -266,12 +280,14 @@ pub(crate) async fn change_delayed_settings(
     Ok(show_delayed_settings(context).await)
 }
 
+declare!(list_rewrite_rules: access = Viewer, scope = System, cluster = Local);
 /// List the topic rewrite rules
 #[utoipa::path(get, path = "/mqtt/topic_rewrite", tag = "Configuration", responses((status = 200, body = [Object])))]
 pub(crate) async fn list_rewrite_rules(context: Context) -> Json<Vec<Value>> {
     REWRITE.read(&context)
 }
 
+declare!(replace_rewrite_rules: access = Administrator, scope = System, cluster = Local);
 /// Replace the topic rewrite rules
 #[utoipa::path(put, path = "/mqtt/topic_rewrite", tag = "Configuration", request_body = [Object], responses((status = 200, body = [Object])))]
 pub(crate) async fn replace_rewrite_rules(
@@ -281,12 +297,14 @@ pub(crate) async fn replace_rewrite_rules(
     REWRITE.write(&context, &items).await
 }
 
+declare!(list_auto_subscriptions: access = Viewer, scope = System, cluster = Local);
 /// List the automatic subscriptions
 #[utoipa::path(get, path = "/mqtt/auto_subscribe", tag = "Configuration", responses((status = 200, body = [Object])))]
 pub(crate) async fn list_auto_subscriptions(context: Context) -> Json<Vec<Value>> {
     AUTO_SUBSCRIBE.read(&context)
 }
 
+declare!(replace_auto_subscriptions: access = Administrator, scope = System, cluster = Local);
 /// Replace the automatic subscriptions
 #[utoipa::path(put, path = "/mqtt/auto_subscribe", tag = "Configuration", request_body = [Object], responses((status = 200, body = [Object])))]
 pub(crate) async fn replace_auto_subscriptions(

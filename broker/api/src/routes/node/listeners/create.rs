@@ -26,6 +26,7 @@ pub(crate) struct ListenerTotals {
     node_status: [NodeListenerStatus; 1],
 }
 
+declare!(create_listener: access = Administrator, scope = System, cluster = Local);
 /// Create a listener
 ///
 /// The body has `type` and `name`, or `id`, beside the listener's configuration keys.
@@ -57,6 +58,7 @@ pub(crate) async fn create_listener(
     show_listener(context.broker, PathParams(id)).await
 }
 
+declare!(list_listener_totals: access = Viewer, scope = System, cluster = Gather(Status));
 /// Show the listeners' connections, summed by kind
 #[utoipa::path(get, path = "/listeners_status", tag = "Listeners", responses((status = 200, body = [ListenerTotals])))]
 pub(crate) async fn list_listener_totals(broker: BrokerHandle) -> Json<Vec<ListenerTotals>> {

@@ -1,0 +1,127 @@
+//! What an operation declares beside its handler: who may call it, and which nodes of a cluster answer.
+
+/// Declares the properties of a handler. `routes!` does not compile for a handler without them.
+///
+/// ```text
+/// declare!(list_drops: access = Viewer, scope = Monitoring, cluster = Gather(Drops));
+/// ```
+macro_rules! declare {
+    ($handler:ident: $($properties:tt)+) => {
+        utoipa_axum::paste! {
+            // `#[utoipa::path]` defines this type.
+            impl [<__path_ $handler>] {
+                pub(crate) const DECLARATION: $crate::operation::Declaration = declaration!($($properties)+);
+            }
+        }
+    };
+}
+
+/// Builds a [`Declaration`]. `access` is an [`Access`], and `cluster` a [`FanOut`]. `scope` is a [`Scope`](crate::Scope), `None` or
+/// `Unrestricted`. The other fields may follow.
+macro_rules! declaration {
+    (access = $access:ident, scope = $scope:ident, cluster = $cluster:expr $(, $field:ident = $value:expr)*) => {{
+        #[allow(unused_imports, clippy::enum_glob_use, reason = "the words of a declaration")]
+        use $crate::cluster::{FanOut::*, Merge::*};
+        #[allow(unused_imports, clippy::enum_glob_use, reason = "the words of a declaration")]
+        use $crate::operation::{Access, AuditedRequests::*, Declaration};
+        Declaration {
+            $($field: $value,)*
+            ..Declaration::new(Access::$access, declaration!(@scope $scope), $cluster)
+        }
+    }};
+    (@scope None) => { $crate::auth::RequiredScope::None };
+    (@scope Unrestricted) => { $crate::auth::RequiredScope::Unrestricted };
+    (@scope $scope:ident) => { $crate::auth::RequiredScope::One($crate::auth::Scope::$scope) };
+}
+
+mod routes;
+mod table;
+
+use axum::http::Method;
+
+pub(crate) use self::routes::{Route, Routes, routes};
+pub(crate) use self::table::Declarations;
+use crate::auth::{RequiredScope, Role};
+use crate::cluster::FanOut;
+
+/// The properties of an operation that the middleware acts on.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Declaration {
+    pub(crate) access: Access,
+    pub(crate) scope: RequiredScope,
+    pub(crate) cluster: FanOut,
+    /// The fan-out of HEAD, where it differs from what [`Declarations::of`] derives.
+    pub(crate) head: Option<FanOut>,
+    pub(crate) audited: AuditedRequests,
+    /// Whether it changes the built-in users, ACL rules or bans, which puts a pending restore on hold.
+    pub(crate) changes_database: bool,
+    /// Whether it opens a WebSocket, so that the token may come as a subprotocol.
+    pub(crate) is_websocket: bool,
+    /// Whether the middleware must end the streamed response when its caller is revoked.
+    pub(crate) ends_on_revocation: bool,
+}
+
+impl Declaration {
+    pub(crate) const fn new(access: Access, scope: RequiredScope, cluster: FanOut) -> Self {
+        Self {
+            access,
+            scope,
+            cluster,
+            head: None,
+            audited: AuditedRequests::UnlessSafe,
+            changes_database: false,
+            is_websocket: false,
+            ends_on_revocation: false,
+        }
+    }
+
+    pub(crate) fn is_audited(&self, method: &Method) -> bool {
+        match self.audited {
+            AuditedRequests::UnlessSafe => !method.is_safe(),
+            AuditedRequests::Always => true,
+            AuditedRequests::Never => false,
+        }
+    }
+}
+
+/// Who may call an operation. An administrator always may.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// Nobody else. For changes, and for reading accounts, password hashes or messages in bulk.
+    Administrator,
+    Viewer,
+    Publisher,
+    AnyRole,
+    /// Anyone. Credentials are ignored.
+    Public,
+    /// Anyone, as a readiness check. The handler gets the caller if that is a viewer or an administrator.
+    Probe,
+    /// A viewer, or a scraper without credentials where the configuration allows that.
+    Scraper,
+    /// A viewer, or another node without a caller.
+    Node,
+}
+
+impl Access {
+    pub(crate) fn allows(self, role: Role, method: &Method) -> bool {
+        role == Role::Administrator
+            || match self {
+                Self::Administrator => false,
+                Self::Viewer => role == Role::Viewer,
+                Self::Publisher => role == Role::Publisher,
+                Self::AnyRole | Self::Public => true,
+                Self::Probe | Self::Scraper | Self::Node => {
+                    role == Role::Viewer && method.is_safe()
+                }
+            }
+    }
+}
+
+/// Which requests are recorded in the audit log. The others are cancelled when the caller disconnects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AuditedRequests {
+    /// All but those with a safe method, such as GET.
+    UnlessSafe,
+    Always,
+    Never,
+}
