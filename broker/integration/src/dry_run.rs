@@ -11,7 +11,7 @@ use shard_rules::{Evaluation, Event, EventKind, Rule, Scratch};
 use tokio::time::Instant;
 use wire_message::TopicRef;
 
-use crate::buffer::blocking;
+use crate::blocking;
 use crate::limits::{DIFFERENCES_MAX, DRY_RUN_SAMPLES_MAX, DRY_RUNS_MAX};
 use crate::{Catalog, Integration, ManagedRule, lock, now_ns, seed};
 

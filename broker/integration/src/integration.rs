@@ -19,7 +19,8 @@ use tokio::task::AbortHandle;
 use wire_message::{Seed, ShardId};
 
 pub(crate) use self::rule_sets::RuleSets;
-use crate::buffer::{Buffers, DEFERRED_PREFIX, blocking};
+use crate::blocking;
+use crate::buffer::{Buffers, DEFERRED_PREFIX};
 use crate::catalog::{Compiler, schema_error};
 use crate::dead_letters::{self, Removals};
 use crate::dry_run::DryRuns;

@@ -31,7 +31,7 @@ mod reports;
 mod system;
 mod worker;
 
-use system::{lock, now_ns, seed};
+use system::{blocking, lock, now_ns, seed};
 
 pub use catalog::{Catalog, ManagedRule};
 pub use dead_letters::{DeadLetter, DeadLetters};

@@ -7,7 +7,7 @@ use shard_rules::{Client, Event, Message};
 use store_model::{StreamRecord, UnixMillis};
 use tokio::time::Instant;
 
-use crate::buffer::blocking;
+use crate::blocking;
 use crate::integration::{RuleSets, Shared};
 use crate::limits::WORKER_BATCH_TIME_MAX;
 use crate::{Integration, now_ns, seed};

@@ -1,4 +1,4 @@
-//! Locks, the clock and randomness.
+//! Locks, the clock, randomness and blocking calls.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
@@ -17,4 +17,13 @@ pub(crate) fn now_ns() -> i64 {
 /// A seed for the random functions of rules.
 pub(crate) fn seed() -> [u8; 32] {
     broker_control::random_bytes().expect("the system had randomness when the broker started")
+}
+
+/// Runs `work` on a thread that may block.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|error| error.to_string())?
 }

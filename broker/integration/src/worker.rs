@@ -11,7 +11,7 @@ use shard_engine::{Lineage, RuleEffects, RuleMode, RuleRunner, RuleSet};
 use shard_rules::{Event, EventKind};
 use tokio::time::Instant;
 
-use crate::buffer::blocking;
+use crate::blocking;
 use crate::integration::{RuleSets, STOPPING, Shared, deferred_buffer};
 use crate::limits::{WORKER_BATCH_MAX, WORKER_BATCH_TIME_MAX};
 use crate::{now_ns, seed};

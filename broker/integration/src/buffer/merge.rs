@@ -9,7 +9,7 @@ use broker_connectors::Entry;
 use shard_engine::BufferLevel;
 use store_model::Number;
 
-use super::first_within;
+use super::entries::first_within;
 use crate::limits::CACHED_BYTES_MAX;
 
 /// An index of the entries that have been read or come next. Of the others, it holds only counts.

@@ -11,11 +11,12 @@ use shard_runtime::StoreHandle;
 use store_model::{Append, BufferKey, Number};
 use tokio::sync::watch;
 
+use super::entries::{into_entry, read_numbers};
 use super::merge::{Location, Merge};
 use super::quarantine::DAMAGED;
-use super::{Backing, Buffers, Queue, blocking, into_entry, read_numbers};
+use super::{Backing, Buffers, Queue};
 use crate::limits::{READ_AHEAD_BYTES_MAX, READ_AHEAD_MAX};
-use crate::lock;
+use crate::{blocking, lock};
 
 /// The pause before a committed entry is looked for again, which the store has yet to apply.
 const APPLY_WAIT: Duration = Duration::from_millis(2);

@@ -1,0 +1,93 @@
+//! Turns the store's records into the entries that actions read.
+
+use core::ops::ControlFlow;
+
+use broker_connectors::Entry;
+use bytes::Bytes;
+use shard_engine::BufferLevel;
+use shard_runtime::StoreHandle;
+use store_model::{Append, BufferEntry, BufferKey, Number, RecordError};
+
+/// A damaged entry gets no output, so it keeps its place until it fails validation.
+pub(super) fn or_empty(entry: Result<BufferEntry<'_>, RecordError>) -> BufferEntry<'_> {
+    entry.unwrap_or(BufferEntry {
+        order_key: 0,
+        created: store_model::UnixMillis(0),
+        rule: "",
+        output: &[],
+    })
+}
+
+pub(super) fn to_entry(position: u64, entry: &BufferEntry<'_>) -> Entry {
+    Entry {
+        position,
+        sequence: position,
+        key: entry.order_key,
+        created_ms: entry.created.0,
+        rule: entry.rule.into(),
+        output: Bytes::copy_from_slice(entry.output),
+    }
+}
+
+/// The entry that the store has written as `number`.
+pub(super) fn into_entry(number: Number, append: Append) -> Entry {
+    Entry {
+        position: number.0,
+        sequence: sequence(number),
+        key: append.order_key,
+        created_ms: append.created.0,
+        rule: append.rule,
+        output: append.output.into(),
+    }
+}
+
+fn sequence(number: Number) -> u64 {
+    // In a partition, the lowest byte only names the leader's shard.
+    number.partition().map_or(number.0, |_| number.0 >> 8)
+}
+
+/// The first positions that fit into a read, given each one's charged bytes. The very first always fits.
+pub(super) fn first_within(
+    costs: impl Iterator<Item = (u64, u64)>,
+    max_entries: usize,
+    max_bytes: usize,
+) -> Vec<u64> {
+    let (mut positions, mut bytes) = (Vec::new(), 0);
+    for (position, cost) in costs.take(max_entries) {
+        bytes += cost - BufferLevel::cost(0);
+        if bytes > max_bytes as u64 && !positions.is_empty() {
+            break;
+        }
+        positions.push(position);
+    }
+    positions
+}
+
+/// Reads entries of one partition, given their positions and ascending numbers. Adjacent ones share a scan. It blocks.
+pub(super) fn read_numbers(
+    store: &StoreHandle,
+    action: &str,
+    mut wanted: &[(u64, Number)],
+) -> Result<Vec<Entry>, String> {
+    let mut entries = Vec::with_capacity(wanted.len());
+    while let Some(&(_, position)) = wanted.first() {
+        let mut found = 0;
+        store.walk_buffer(BufferKey { action, position }, &mut |number, entry| {
+            if number != wanted[found].1 {
+                return ControlFlow::Break(());
+            }
+            entries.push(Entry {
+                sequence: sequence(number),
+                ..to_entry(wanted[found].0, &or_empty(entry))
+            });
+            found += 1;
+            if found < wanted.len() {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+        wanted = &wanted[found.max(1)..];
+    }
+    Ok(entries)
+}
