@@ -118,13 +118,6 @@ impl Membership {
         self.swim.iter_members().map(|known| member(known.id()))
     }
 
-    /// Whether a node has failed a probe and not yet refuted the suspicion.
-    #[must_use]
-    pub fn is_suspected(&self, node: NodeId) -> bool {
-        let mut members = self.swim.iter_members();
-        members.any(|known| known.id().node == node && known.state() == State::Suspect)
-    }
-
     /// Counts of rejected datagrams, by reason.
     #[must_use]
     pub const fn refusals(&self) -> Refusals {
@@ -181,11 +174,6 @@ impl Membership {
     /// Replaces the seed addresses, for example after a DNS change.
     pub fn set_seeds(&mut self, seeds: Vec<SocketAddr>) {
         self.seeds = seeds;
-    }
-
-    /// Changes the keys in force.
-    pub fn set_keys(&mut self, keys: Keyring) {
-        self.gossip_io.sealer.keys = keys;
     }
 
     /// Updates this node's profile. Other nodes continue to see it as up.

@@ -140,12 +140,6 @@ impl Plan {
         })
     }
 
-    /// Whether it has the source `id`.
-    #[must_use]
-    pub fn has_source(&self, id: &str) -> bool {
-        self.sources.contains_key(id)
-    }
-
     /// The settings of `id` as they were given, with their secrets.
     #[must_use]
     pub fn written(&self, role: Role, id: &str) -> Option<&Value> {

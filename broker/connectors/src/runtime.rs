@@ -97,12 +97,6 @@ impl Bridges {
         old.into_values().for_each(Unit::remove);
     }
 
-    /// The current plan.
-    #[must_use]
-    pub fn plan(&self) -> Plan {
-        lock(&self.running).plan.clone()
-    }
-
     /// The settings, status and metrics of all that have `role`, sorted by type and name.
     #[must_use]
     pub fn reports(&self, role: Role) -> Vec<Report> {

@@ -160,11 +160,6 @@ impl Receiver {
         }
     }
 
-    /// Sets the flow control window, in bytes.
-    pub const fn set_window(&mut self, window: u64) {
-        self.window = window;
-    }
-
     /// Appends the acknowledgement and window, if either has changed.
     pub fn write(&mut self, out: &mut Vec<u8>) {
         let now = (self.settled, self.window);

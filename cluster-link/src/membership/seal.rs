@@ -71,7 +71,7 @@ pub struct Keyring {
 /// Encrypts and decrypts datagrams for one incarnation.
 #[derive(Debug)]
 pub(crate) struct Sealer {
-    pub(crate) keys: Keyring,
+    keys: Keyring,
     cluster: Box<str>,
     salt: Salt,
     next: u64,
