@@ -61,10 +61,10 @@ pub(crate) struct GateOptions {
     /// Measure only figures that match this regular expression; repeatable
     #[arg(long, value_name = "PATTERN")]
     only: Vec<Regex>,
-    /// Write the measured values to the baseline
-    #[arg(long, requires = "reason")]
+    /// Write the measured values to the baseline, and print the changes
+    #[arg(long)]
     update: bool,
-    /// Why the baseline changes, for its history
+    /// Print this above the changes, for the commit message
     #[arg(long, requires = "update", value_name = "TEXT")]
     reason: Option<String>,
     /// Also write the results to this file
@@ -114,11 +114,6 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
         build_counted(sources.iter().map(|it| it.program), &Interrupt::watch()?)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let reason = options.reason.as_deref().unwrap_or_default().trim();
-    ensure!(
-        !options.update || !reason.is_empty(),
-        "an update needs a reason"
-    );
     ensure!(
         all.iter().any(|figure| chosen(&figure.name)),
         "no figure matches; `perf gate --list` names all"
@@ -141,9 +136,12 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
     }
     print!("{}", table::render(&rows));
     if options.update {
-        let changes = baseline.update(&rows, &stale, reason, &compiler)?;
+        let changes = baseline.update(&rows, &stale, &compiler)?;
         baseline.save(&path)?;
-        println!("{} changes in {}", changes, path.display());
+        println!("{} changes in {}", changes.len(), path.display());
+        for line in options.reason.iter().chain(&changes) {
+            println!("{line}");
+        }
         return Ok(ExitCode::SUCCESS);
     }
     print!("{}", table::conclusion(&rows, &baseline, &compiler));

@@ -58,7 +58,8 @@ fn only_injected_regressions_fail_the_gate() {
     );
     assert_eq!(update.status.code(), Some(0), "{}", printed(&update));
     let written = fs::read_to_string(&baseline).expect("it was written");
-    assert!(written.contains("reason = \"a test\""), "{written}");
+    assert!(!written.contains("a test"), "{written}");
+    assert!(printed(&update).contains("\na test\npublish-qos0-"));
 
     let same = gate(&baseline, &only);
     assert_eq!(same.status.code(), Some(0), "{}", printed(&same));
@@ -100,11 +101,10 @@ fn a_baseline_of_a_figure_that_does_not_exist_is_refused() {
 }
 
 #[test]
-fn an_update_needs_a_reason_and_a_pattern_must_match() {
+fn a_reason_needs_an_update_and_a_pattern_must_match() {
     let (_folder, baseline) = folder();
     for arguments in [
-        &["--update"][..],
-        &["--update", "--reason", " "],
+        &["--reason", "a test"],
         &["--only", "no-such-figure"],
         &["--only", "("],
     ] {

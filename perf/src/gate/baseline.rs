@@ -1,10 +1,11 @@
-//! The baseline: one table for each figure, and the history of their changes, in one TOML file.
+//! The baseline: one table for each figure, in one TOML file.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::figure::Figure;
@@ -18,8 +19,8 @@ const NEGLIGIBLE: f64 = 0.001;
 
 /// The file's header comment.
 const HEADER: &str = "\
-# What `perf gate` compares with. Values and history are written by
-# `perf gate --update --reason \"...\"`; tolerances and limits are yours to change.
+# What `perf gate` compares with. The values and the compiler are written by
+# `perf gate --update`; tolerances and limits are yours to change.
 #
 # value:     what was measured when the baseline was taken
 # tolerance: how much more passes, as a part of the value
@@ -33,11 +34,13 @@ const HEADER: &str = "\
 #[serde(deny_unknown_fields)]
 pub(crate) struct Baseline {
     schema: u32,
+    /// The compiler version of the last update, which affects code generation.
+    pub(crate) compiler: Option<String>,
     #[serde(default)]
     pub(crate) figures: BTreeMap<String, Bounds>,
-    /// The newest last.
-    #[serde(default)]
-    pub(crate) history: Vec<Change>,
+    /// Files of 0.5.0 and earlier have this key. An update drops it.
+    #[serde(default, rename = "history", skip_serializing)]
+    _history: IgnoredAny,
 }
 
 /// The baseline and bounds of one figure.
@@ -56,25 +59,13 @@ pub(crate) struct Bounds {
     pub(crate) limit: Option<f64>,
 }
 
-/// One update.
-#[derive(Debug, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Change {
-    /// UTC.
-    pub(crate) date: String,
-    pub(crate) reason: String,
-    /// The compiler version, which affects code generation.
-    pub(crate) compiler: String,
-    /// A sentence for each figure that changed.
-    pub(crate) changes: Vec<String>,
-}
-
 impl Default for Baseline {
     fn default() -> Self {
         Self {
             schema: SCHEMA,
+            compiler: None,
             figures: BTreeMap::new(),
-            history: Vec::new(),
+            _history: IgnoredAny,
         }
     }
 }
@@ -122,20 +113,17 @@ impl Baseline {
     }
 
     /// Adopts the measured values and removes `stale` figures, keeping tolerances and limits.
-    /// Returns the number of changes, and adds a history entry if there are any.
+    /// Returns a line for each figure that changed.
     ///
     /// # Errors
     ///
-    /// If there is no reason, or a figure was not measured or is over its limit; nothing is changed
-    /// then.
+    /// If a figure was not measured or is over its limit; nothing is changed then.
     pub(crate) fn update(
         &mut self,
         rows: &[Row],
         stale: &[String],
-        reason: &str,
         compiler: &str,
-    ) -> Result<usize> {
-        ensure!(!reason.trim().is_empty(), "an update needs a reason");
+    ) -> Result<Vec<String>> {
         for row in rows {
             let name = &row.name;
             match row.judgement {
@@ -154,16 +142,10 @@ impl Baseline {
         for row in rows {
             changes.extend(self.replace(row));
         }
-        let count = changes.len();
-        if count > 0 {
-            self.history.push(Change {
-                date: jiff::Timestamp::now().strftime("%Y-%m-%d").to_string(),
-                reason: reason.trim().to_owned(),
-                compiler: compiler.to_owned(),
-                changes,
-            });
+        if !changes.is_empty() {
+            self.compiler = Some(compiler.to_owned());
         }
-        Ok(count)
+        Ok(changes)
     }
 
     /// Adopts one value and describes the change, if any.

@@ -62,8 +62,7 @@ pub(crate) fn conclusion(rows: &[Row], baseline: &Baseline, compiler: &str) -> S
             );
         }
     }
-    let taken_with = baseline.history.last().map(|change| &change.compiler);
-    if let Some(taken_with) = taken_with
+    if let Some(taken_with) = &baseline.compiler
         && taken_with != compiler
     {
         _ = writeln!(
@@ -74,9 +73,7 @@ pub(crate) fn conclusion(rows: &[Row], baseline: &Baseline, compiler: &str) -> S
     if rows.iter().all(Row::passes) {
         _ = writeln!(text, "the gate passed: {} figures", rows.len());
     } else {
-        text.push_str(
-            "the gate failed; to accept the change: perf gate --update --reason \"why\"\n",
-        );
+        text.push_str("the gate failed; to accept the change: perf gate --update\n");
     }
     text
 }
@@ -177,12 +174,7 @@ mod tests {
     #[test]
     fn another_compiler_is_named() {
         let mut baseline = Baseline::default();
-        baseline.history.push(super::super::baseline::Change {
-            date: "2026-01-01".to_owned(),
-            reason: "first".to_owned(),
-            compiler: "rustc 1".to_owned(),
-            changes: Vec::new(),
-        });
+        baseline.compiler = Some("rustc 1".to_owned());
         let message = "the baseline was taken with rustc 1, this is rustc 2\n";
         assert!(conclusion(&rows(&[1000.0]), &baseline, "rustc 2").contains(message));
         assert!(!conclusion(&rows(&[1000.0]), &baseline, "rustc 1").contains("taken with"));
