@@ -14,7 +14,7 @@ from pathlib import Path
 import wire
 from bridges import ok, rule
 from broker import HOST, Broker, free_port, until
-from replicated import connected
+from replicated import PEER_WARNINGS, connected
 
 SAMPLES = Path(__file__).with_name("samples")
 EVE = {"user": "eve", "password": b"x"}
@@ -23,6 +23,12 @@ FOREVER = EVE | {"clean": False, "props": {"session_expiry": 0xFFFFFFFF}}
 LONG_QUEUE = [f"{number:0500}" for number in range(700)]
 DEVICES = [f"device-{number}" for number in range(12)]
 LEFT_OUT = ("LOG", "OPTIONS-", "api.", "audit", "alarms", "history")
+
+
+def start_old(start, settings):
+    node = start(settings, ready=False)
+    node.expect_log(f"{PEER_WARNINGS}|bridge_down")
+    return node
 
 
 def settings(folder, addresses, index, bridge_url):

@@ -14,6 +14,7 @@ from broker import HOST, Broker, free_port, until
 from raw import Closed, RawClient
 
 SHARDS = (1, 2, 3)
+SMALL = {"cluster.partitions": 12}
 PERSISTENT = {"clean": False, "props": {"session_expiry": 3600}}
 SERVER_UNAVAILABLE = 0x88
 # What a node warns of when another one stops, as at the end of every test.

@@ -12,9 +12,9 @@ import test_bridge_http
 import wire
 from bridges import ok
 from broker import HOST, free_port, until
-from old_cluster import EVE, FOREVER, LONG_QUEUE
+from old_cluster import EVE, FOREVER, LONG_QUEUE, start_old
 from replicated import (
-    PEER_WARNINGS,
+    SMALL,
     client_led_by,
     collect,
     connect,
@@ -34,7 +34,6 @@ from test_replication_recovery import wait_for_recovery
 
 pytestmark = pytest.mark.skein
 target = test_bridge_http.target
-SMALL = {"cluster.partitions": 12}
 
 
 def wait_until_imported(nodes):
@@ -51,12 +50,6 @@ def drain(node, client_id, count, **arguments):
     client.quiet()
     client.disconnect()
     return payloads
-
-
-def start_old(start, settings):
-    node = start(settings, ready=False)
-    node.expect_log(f"{PEER_WARNINGS}|bridge_down")
-    return node
 
 
 @pytest.mark.parametrize(

@@ -16,8 +16,7 @@ import wire
 from bridges import ok
 from broker import HOST, Broker, free_port, until
 from datagrams import gateway
-from replicated import join, wait_until_replicated
-from test_replication_import import SMALL, start_old
+from replicated import SMALL, join, wait_until_replicated
 
 pytestmark = pytest.mark.skein
 EXPIRY, GATEWAY_EXPIRY = "mqtt.session_expiry_interval", "gateway.mqttsn.session_expiry_interval"
@@ -106,7 +105,7 @@ def test_an_upgraded_broker_keeps_two_hours_until_its_operator_decides(start, tm
 def test_an_upgraded_cluster_shares_two_hours_with_new_nodes_and_resets_it_everywhere(start, tmp_path):
     absent_target = f"http://{HOST}:{free_port()}"
     settings = old_cluster.unpack("0.4.0", tmp_path, absent_target)
-    nodes = [start_old(start, it | SMALL) for it in settings]
+    nodes = [old_cluster.start_old(start, it | SMALL) for it in settings]
     wait_until_replicated(nodes)
     # The cluster's rule needs the action of the configuration file.
     bridge = {key: value for key, value in settings[0].items() if key.startswith(("actions", "connectors"))}

@@ -16,10 +16,10 @@ import wire
 from bridges import ok, rule
 from broker import HOST, Broker, free_port, until
 from old_cluster import DEVICES, EVE, FOREVER
-from replicated import store_session, wait_until_settled
+from replicated import SMALL, store_session, wait_until_settled
 from streams import await_stats, declare, numbers, stored, subscriber
 from test_backup import data
-from test_replication_import import SMALL, drain, start_old
+from test_replication_import import drain
 
 pytestmark = pytest.mark.skein
 target = test_bridge_http.target
@@ -97,7 +97,7 @@ def standalone(settings, folder):
 def test_the_directories_of_a_killed_cluster_open_under_their_partition_map(start, tmp_path, target, version):
     target.start()
     settings = old_cluster.unpack(version, tmp_path, target.url)
-    nodes = [start_old(start, it | SMALL) for it in settings]
+    nodes = [old_cluster.start_old(start, it | SMALL) for it in settings]
     wait_until_settled(nodes)
     assert_filled(nodes[0], target, leaders_have_moved=True)
     if version != "0.3.0":
