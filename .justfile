@@ -26,9 +26,9 @@ quick *crates:
 sim seed="":
     {{ if seed == "" { "" } else { "SIM_SEED=" + seed } }} scripts/test simulation
 
-# Fuzz a target of a crate that has a fuzz folder (needs cargo-fuzz and a nightly toolchain)
+# Fuzz a target of a crate; `scripts/fuzz --help` lists them
 fuzz crate target seconds="60":
-    cd {{ crate }} && cargo +nightly fuzz run {{ target }} -- -max_total_time={{ seconds }}
+    scripts/fuzz run {{ crate }} {{ target }} -max_total_time={{ seconds }}
 
 # Instructions, allocations, system calls and memory against their baseline; or some: `just bench --only bytes`
 bench *arguments:

@@ -16,7 +16,7 @@ format() {
 }
 
 scripts() {
-    shellcheck --external-sources scripts/*.sh scripts/{setup,run,generate,test,test-cluster,tune-host,dev-certs,package,release} \
+    shellcheck --external-sources scripts/*.sh scripts/{setup,run,generate,fuzz,test,test-cluster,tune-host,dev-certs,package,release} \
         scripts/{unity-cxx,rustc-wrapper,previous-release,guest/build} broker/server/package/debian/{postinst,prerm,postrm} \
         perf/brokers/install .ci/run
     "$PYTHON" -m ruff check --no-cache
@@ -51,7 +51,7 @@ tidy() {
 # Adapts the lock files to the manifests, without upgrading a dependency. The arguments go to cargo.
 update_lock_files() {
     local manifest
-    for manifest in Cargo.toml {*,*/*}/fuzz/Cargo.toml; do
+    for manifest in Cargo.toml broker/fuzz/Cargo.toml; do
         cargo update --quiet --workspace --manifest-path "$manifest" "$@" || return
     done
 }

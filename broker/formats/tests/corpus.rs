@@ -1,10 +1,7 @@
 //! Runs the fuzz targets over their corpora, and over mutations of them from a fixed seed.
 
-#[path = "../fuzz/src/decoders.rs"]
-#[expect(
-    unreachable_pub,
-    reason = "it belongs to the library of the fuzz targets, too"
-)]
+#[path = "../fuzz/decoders.rs"]
+#[expect(unreachable_pub, reason = "it belongs to the fuzz target, too")]
 mod decoders;
 
 use core::cell::Cell;

@@ -5,7 +5,7 @@
     reason = "reads the corpus; a test that can't set up fails"
 )]
 
-#[path = "../fuzz/src/package.rs"]
+#[path = "../fuzz/package.rs"]
 mod fuzz;
 
 use std::fs::{self, File};

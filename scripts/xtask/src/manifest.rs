@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use anyhow::Context as _;
 use serde::Deserialize;
 
+/// The folder of the one crate that is a workspace of its own.
+pub(crate) const FUZZ_FOLDER: &str = "broker/fuzz";
+
 /// One crate of the repository.
 #[derive(Clone, Debug)]
 pub(crate) struct Manifest {
@@ -128,6 +131,11 @@ impl Manifest {
             targets: targets.map(|target| format!("{folder}/{target}")).collect(),
             folder,
         }))
+    }
+
+    /// Whether the crate must be a member of the root workspace.
+    pub(crate) fn is_member(&self) -> bool {
+        self.folder != FUZZ_FOLDER
     }
 
     /// Whether the crate depends on `name`.

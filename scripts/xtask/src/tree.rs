@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
-use crate::manifest::Manifest;
+use crate::manifest::{FUZZ_FOLDER, Manifest};
 use crate::rust_source::RustSource;
 
 /// Directories that are ignored at any depth.
@@ -17,7 +17,7 @@ const IGNORED_ANYWHERE: [&str; 5] = [
     "artifacts",
 ];
 
-/// Directories that are ignored at the root and in fuzz crates.
+/// Directories that are ignored at the root of a workspace.
 const IGNORED_OUTPUT: [&str; 2] = ["target", "data"];
 
 /// One file.
@@ -204,7 +204,7 @@ pub(crate) fn resolve(folder: &str, target: &str) -> String {
 }
 
 fn is_ignored(parent: &str, name: &str) -> bool {
-    let output = parent.is_empty() || parent.ends_with("/fuzz");
+    let output = parent.is_empty() || parent == FUZZ_FOLDER;
     // The dashboard's bundles are checked by building them again.
     let is_bundle = (parent, name) == ("broker/dashboard", "dist");
     IGNORED_ANYWHERE.contains(&name) || is_bundle || output && IGNORED_OUTPUT.contains(&name)
@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn build_output_is_left_out_at_the_root_only() {
         assert!(is_ignored("", "target"));
-        assert!(is_ignored("wire/mqtt/fuzz", "target"));
+        assert!(is_ignored("broker/fuzz", "target"));
         assert!(!is_ignored("broker/server/src", "data"));
         assert!(is_ignored("broker/server/tests/js", "node_modules"));
     }
@@ -235,13 +235,13 @@ mod tests {
         let package = |name: &str| format!("[package]\nname = \"{name}\"\n");
         let tree = Tree::of(&[
             ("wire/mqtt/Cargo.toml", &package("wire-mqtt")),
-            ("wire/mqtt/fuzz/Cargo.toml", &package("wire-mqtt-fuzz")),
+            ("wire/mqtt/sdk/Cargo.toml", &package("wire-mqtt-sdk")),
         ]);
         let of = |path: &str| tree.crate_of(path).map(|found| found.name.clone());
         assert_eq!(of("wire/mqtt/src/lib.rs").as_deref(), Some("wire-mqtt"));
         assert_eq!(
-            of("wire/mqtt/fuzz/fuzz_targets/a.rs").as_deref(),
-            Some("wire-mqtt-fuzz")
+            of("wire/mqtt/sdk/src/a.rs").as_deref(),
+            Some("wire-mqtt-sdk")
         );
         assert_eq!(of("wire/mqtt-sn/src/lib.rs"), None);
     }

@@ -1,16 +1,10 @@
 //! Runs the fuzz targets over their corpora.
 
-#[path = "../fuzz/src/evaluate.rs"]
-#[expect(
-    unreachable_pub,
-    reason = "it belongs to the library of the fuzz targets, too"
-)]
+#[path = "../fuzz/evaluate.rs"]
+#[expect(unreachable_pub, reason = "it belongs to the fuzz target, too")]
 pub(crate) mod evaluate;
-#[path = "../fuzz/src/parse.rs"]
-#[expect(
-    unreachable_pub,
-    reason = "it belongs to the library of the fuzz targets, too"
-)]
+#[path = "../fuzz/parse.rs"]
+#[expect(unreachable_pub, reason = "it belongs to the fuzz target, too")]
 pub(crate) mod parse;
 
 use std::path::Path;

@@ -1,16 +1,10 @@
 //! Runs the fuzz targets over their corpora, and over mutations of them.
 
-#[path = "../fuzz/src/message.rs"]
-#[expect(
-    unreachable_pub,
-    reason = "it belongs to the library of the fuzz targets, too"
-)]
+#[path = "../fuzz/message.rs"]
+#[expect(unreachable_pub, reason = "it belongs to the fuzz target, too")]
 mod message;
-#[path = "../fuzz/src/payload.rs"]
-#[expect(
-    unreachable_pub,
-    reason = "it belongs to the library of the fuzz targets, too"
-)]
+#[path = "../fuzz/payload.rs"]
+#[expect(unreachable_pub, reason = "it belongs to the fuzz target, too")]
 mod payload;
 
 use std::path::Path;

@@ -1,22 +1,13 @@
 //! Runs the fuzz targets over their corpora.
 
-#[path = "../fuzz/src/client.rs"]
-#[expect(
-    unreachable_pub,
-    reason = "it belongs to the library of the fuzz targets, too"
-)]
+#[path = "../fuzz/client.rs"]
+#[expect(unreachable_pub, reason = "it belongs to the fuzz target, too")]
 mod client;
-#[path = "../fuzz/src/proxy.rs"]
-#[expect(
-    unreachable_pub,
-    reason = "it belongs to the library of the fuzz targets, too"
-)]
+#[path = "../fuzz/proxy.rs"]
+#[expect(unreachable_pub, reason = "it belongs to the fuzz target, too")]
 mod proxy;
-#[path = "../fuzz/src/server.rs"]
-#[expect(
-    unreachable_pub,
-    reason = "it belongs to the library of the fuzz targets, too"
-)]
+#[path = "../fuzz/server.rs"]
+#[expect(unreachable_pub, reason = "it belongs to the fuzz target, too")]
 mod server;
 
 use std::path::Path;

@@ -1,16 +1,10 @@
 //! Runs the fuzz targets over their corpora.
 
-#[path = "../fuzz/src/decode.rs"]
-#[expect(
-    unreachable_pub,
-    reason = "it belongs to the library of the fuzz targets, too"
-)]
+#[path = "../fuzz/decode.rs"]
+#[expect(unreachable_pub, reason = "it belongs to the fuzz target, too")]
 mod decode;
-#[path = "../fuzz/src/stream.rs"]
-#[expect(
-    unreachable_pub,
-    reason = "it belongs to the library of the fuzz targets, too"
-)]
+#[path = "../fuzz/stream.rs"]
+#[expect(unreachable_pub, reason = "it belongs to the fuzz target, too")]
 mod stream;
 
 use std::path::Path;

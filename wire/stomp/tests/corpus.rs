@@ -1,10 +1,7 @@
 //! Runs the fuzz target over its corpus, and over mutations of it.
 
-#[path = "../fuzz/src/decode.rs"]
-#[expect(
-    unreachable_pub,
-    reason = "it belongs to the library of the fuzz targets, too"
-)]
+#[path = "../fuzz/decode.rs"]
+#[expect(unreachable_pub, reason = "it belongs to the fuzz target, too")]
 mod decode;
 
 use std::path::Path;

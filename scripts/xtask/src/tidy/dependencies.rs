@@ -14,9 +14,7 @@ const LIBRARIES: [(&str, &str); 2] = [("hocon-parser", "hocon"), ("md-5", "md5")
 const FEATURES: &str = "scripts-features";
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
-    // Fuzz crates are outside the workspace.
-    let is_checked = |it: &&Manifest| it.name != FEATURES && !it.folder.ends_with("/fuzz");
-    for manifest in tree.crates.iter().filter(is_checked) {
+    for manifest in tree.crates.iter().filter(|it| it.name != FEATURES) {
         let used = crates_named_by(tree, manifest);
         for name in &manifest.dependencies {
             let renamed = LIBRARIES.iter().find(|(package, _)| package == name);

@@ -28,10 +28,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
         folders.extend(top.filter(|top| !top.starts_with('.')));
     }
     folders.extend(tree.crates.iter().map(|manifest| manifest.folder.as_str()));
-    for folder in folders
-        .into_iter()
-        .filter(|folder| !folder.ends_with("/fuzz"))
-    {
+    for folder in folders {
         if !tree.has(&format!("{folder}/README.md")) {
             findings.push(Finding::file(folder, "needs a README.md"));
         }
@@ -63,10 +60,6 @@ mod tests {
         let files = [
             ("wire/README.md", ""),
             ("wire/mqtt/Cargo.toml", "[package]\nname = \"wire-mqtt\"\n"),
-            (
-                "wire/mqtt/fuzz/Cargo.toml",
-                "[package]\nname = \"wire-mqtt-fuzz\"\n",
-            ),
             ("shard/a.toml", ""),
             (".ci/run", ""),
         ];

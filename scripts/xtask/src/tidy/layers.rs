@@ -7,17 +7,8 @@ use crate::tree::Tree;
 /// The layers from the lowest up. A crate may depend on its own layer and those below.
 const LAYERS: [&str; 5] = ["wire", "core", "io", "control", "bin"];
 
-/// Crates outside the workspace: they are built by their own command.
-fn is_outside_workspace(manifest: &Manifest) -> bool {
-    manifest.folder.ends_with("/fuzz")
-}
-
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
-    for manifest in tree
-        .crates
-        .iter()
-        .filter(|manifest| !is_outside_workspace(manifest))
-    {
+    for manifest in tree.crates.iter().filter(|manifest| manifest.is_member()) {
         let Some(own) = rank(manifest) else {
             let message = format!(
                 "needs [package.metadata] layer, one of {}",
@@ -59,11 +50,7 @@ fn check_member_order(tree: &Tree, findings: &mut Vec<Finding>) {
         return;
     };
     let position = |folder: &str| text.find(&format!("    \"{folder}\","));
-    for manifest in tree
-        .crates
-        .iter()
-        .filter(|manifest| !is_outside_workspace(manifest))
-    {
+    for manifest in tree.crates.iter().filter(|manifest| manifest.is_member()) {
         let Some(own) = position(&manifest.folder) else {
             let message = format!("does not list the member {}", manifest.folder);
             findings.push(Finding::file("Cargo.toml", message));

@@ -65,7 +65,7 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
         if manifest.folder == "broker/sim" && manifest.layer.as_deref() != Some("core") {
             report("the simulator is pure: its layer is core".to_owned());
         }
-        if !manifest.has_workspace_lints && !manifest.folder.ends_with("/fuzz") {
+        if !manifest.has_workspace_lints && manifest.is_member() {
             report("needs [lints] workspace = true".to_owned());
         }
     }

@@ -1,7 +1,0 @@
-//! Any bytes as Protobuf data.
-
-#![no_main]
-
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    broker_formats_fuzz::protobuf(bytes);
-});

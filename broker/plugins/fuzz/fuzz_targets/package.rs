@@ -1,8 +1,0 @@
-//! Any bytes as a package, and as the content of one.
-
-#![no_main]
-
-#[path = "../src/package.rs"]
-mod package;
-
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| _ = package::read(bytes));

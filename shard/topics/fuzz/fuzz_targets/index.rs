@@ -1,8 +1,0 @@
-//! Operations on the index and the cache against a list of subscriptions.
-
-#![no_main]
-
-#[path = "../operations.rs"]
-mod operations;
-
-libfuzzer_sys::fuzz_target!(|data: &[u8]| operations::run(data));

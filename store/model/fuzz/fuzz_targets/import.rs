@@ -1,8 +1,0 @@
-//! Fuzzes import items.
-#![no_main]
-
-#[allow(dead_code, reason = "shared with another target")]
-#[path = "../replicated.rs"]
-mod replicated;
-
-libfuzzer_sys::fuzz_target!(|input: &[u8]| replicated::import(input));
