@@ -5,4 +5,6 @@
 #[path = "../../../plugins/fuzz/package.rs"]
 mod package;
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| _ = package::read(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    _ = package::read(bytes);
+});
