@@ -12,7 +12,7 @@ pub(crate) mod time;
 pub use self::error::ErrorCode;
 pub(crate) use self::error::{Problem, run_blocking};
 pub(crate) use self::extract::{
-    BASE, Body, Bulk, IMPORT_BYTES_MAX, Parameters, PathParams, PatternBody, body_error,
+    BASE, Body, IMPORT_BYTES_MAX, Parameters, PathParams, PatternBody, body_error,
 };
 pub(crate) use self::log_files::{LogFiles, remove};
 pub(crate) use self::pagination::{

@@ -18,9 +18,6 @@ pub(crate) const BASE: &str = "/api/v5";
 /// Escapes the names `.` and `..`, which browsers remove from a path even if they are percent-encoded.
 const DOT_ESCAPE: char = '\u{ffff}';
 
-/// Maximum number of items in a [`Bulk`] body. A request with more is refused, and changes nothing.
-const BULK_ITEMS_MAX: usize = 10_000;
-
 /// Body size of a request that imports messages. A larger one is refused.
 pub(crate) const IMPORT_BYTES_MAX: usize = 64 << 20;
 
@@ -106,22 +103,6 @@ impl<T: Audited + DeserializeOwned + Send + 'static, S: Send + Sync> FromRequest
         let text = JsonText::read(request, state).await?;
         let parse = move || MemoryAllowance::for_patterns(|| text.parse::<T>());
         run_blocking(parse).await.map(Self)
-    }
-}
-
-/// A JSON array whose items each cost a query to every shard.
-pub(crate) struct Bulk<T>(pub(crate) Vec<T>);
-
-impl<T: Audited + DeserializeOwned, S: Send + Sync> FromRequest<S> for Bulk<T> {
-    type Rejection = Problem;
-
-    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
-        let Body(items) = Body::<Vec<T>>::from_request(request, state).await?;
-        if items.len() > BULK_ITEMS_MAX {
-            let message = format!("more than {BULK_ITEMS_MAX} items at once");
-            return Err(Problem::new(ErrorCode::ExceedLimit, message));
-        }
-        Ok(Self(items))
     }
 }
 

@@ -33,8 +33,7 @@ use self::query::ClientsQuery;
 use self::subscriptions::Subscription;
 use super::cluster::nodes;
 use crate::request::{
-    Audited, Body, Bulk, ErrorCode, PageMeta, PageSpec, PathParams, Problem, apply_on_owner,
-    gather, time,
+    Audited, Body, ErrorCode, PageMeta, PageSpec, PathParams, Problem, apply_on_owner, gather, time,
 };
 
 /// A session and its client
@@ -413,11 +412,11 @@ pub(crate) async fn kick_client(
 declare!(kick_clients: access = Administrator, scope = Connections, cluster = Broadcast(First));
 /// Disconnect several clients and end their sessions
 ///
-/// At most 10000 client IDs. Those without a session are ignored.
+/// Client IDs without a session are ignored.
 #[utoipa::path(post, path = "/clients/kickout/bulk", tag = "Clients", request_body = [String], responses((status = 204, description = "Their sessions have ended")))]
 pub(crate) async fn kick_clients(
     broker: BrokerHandle,
-    Bulk(clients): Bulk<String>,
+    Body(clients): Body<Vec<String>>,
 ) -> Result<StatusCode, Problem> {
     for client in clients {
         apply_on_owner(&broker, || AdminQuery::End(client.as_str().into())).await?;

@@ -76,13 +76,11 @@ def test_the_budget_follows_a_cgroup_limit_that_changes(idle, tmp_path):
     idle.stop()
 
 
-def test_a_bulk_request_with_too_many_items_changes_nothing(broker):
-    client = broker.client("c")
-    for path, item in [("kickout", "c"), ("c/subscribe", {"topic": "t"}), ("c/unsubscribe", {"topic": "t"})]:
-        code, answer = api(broker, "POST", f"/clients/{path}/bulk", [item] * 10_001)
-        assert (code, answer["message"]) == (413, "more than 10000 items at once")
-    assert client.publish("t", "x", 1).code == 0x10
-    broker.ask("POST", "/api/v5/clients/kickout/bulk", ["c"] * 10_000, timeout=120)
+def test_a_bulk_request_is_limited_only_by_its_size(broker):
+    broker.client("c")
+    code, _ = api(broker, "POST", "/clients/c/subscribe/bulk", [{"topic": "#/t"}] * 10_001)
+    assert code == 400
+    broker.ask("POST", "/api/v5/clients/kickout/bulk", ["absent"] * 10_000 + ["c"], timeout=120)
     assert api(broker, "GET", "/clients/c")[0] == 404
 
 

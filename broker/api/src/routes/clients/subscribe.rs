@@ -14,7 +14,7 @@ use super::stored::offline_record;
 use super::subscriptions::parse_qos;
 use super::{find, no_client};
 use crate::request::lenient::scalar;
-use crate::request::{AuditNames, Audited, Body, Bulk, PathParams, Problem};
+use crate::request::{AuditNames, Audited, Body, PathParams, Problem};
 
 /// A subscription to make for a client
 #[derive(Deserialize, Serialize, ToSchema)]
@@ -170,7 +170,7 @@ declare!(subscribe_bulk: access = Administrator, scope = Connections, cluster = 
 pub(crate) async fn subscribe_bulk(
     broker: BrokerHandle,
     PathParams(client): PathParams,
-    Bulk(request): Bulk<SubscribeRequest>,
+    Body(request): Body<Vec<SubscribeRequest>>,
 ) -> Result<Json<Vec<SubscribeRequest>>, Problem> {
     let mut granted = Vec::with_capacity(request.len());
     for item in request {
@@ -199,7 +199,7 @@ declare!(unsubscribe_bulk: access = Administrator, scope = Connections, cluster 
 pub(crate) async fn unsubscribe_bulk(
     broker: BrokerHandle,
     PathParams(client): PathParams,
-    Bulk(request): Bulk<UnsubscribeRequest>,
+    Body(request): Body<Vec<UnsubscribeRequest>>,
 ) -> Result<StatusCode, Problem> {
     for one in request {
         remove_subscription(&broker, &client, one).await?;

@@ -13,7 +13,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::publish::{
     Message, TopicLimits, check_feature_level, check_import_scope, publish_request,
 };
-use crate::request::{Bulk, Parameters, Problem};
+use crate::request::{Body, Parameters, Problem};
 use crate::routes::context::Context;
 
 /// What happens to a topic that has a retained message.
@@ -45,12 +45,12 @@ struct RetainedFailure {
 declare!(import_retained: access = Administrator, scope = Connections, cluster = Local);
 /// Import retained messages
 ///
-/// At most 10000. They are stored, but not published: no subscriber gets them now, and no rule runs. Also needs the scope `publish`.
+/// They are stored, but not published: no subscriber gets them now, and no rule runs. Also needs the scope `publish`.
 #[utoipa::path(post, path = "/mqtt/retainer/import", tag = "Retained messages", params(RetainedImportQuery), request_body = [Message], responses((status = 200, body = RetainedImported)))]
 pub(crate) async fn import_retained(
     context: Context,
     Parameters(query): Parameters<RetainedImportQuery>,
-    Bulk(messages): Bulk<Message>,
+    Body(messages): Body<Vec<Message>>,
 ) -> Result<Json<RetainedImported>, Problem> {
     check_import_scope(&context)?;
     let limits = TopicLimits::new(&context.broker);
