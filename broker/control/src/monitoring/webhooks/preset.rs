@@ -132,12 +132,12 @@ pub(super) fn sign(preset: Preset, secret: &str, now: UnixMillis, url: &mut Url,
 }
 
 /// Reads a reply. Four of the services report errors with the status 200.
+///
+/// Every error code is retried, because the services add codes for their rate limits without notice.
 pub(super) fn verdict(preset: Preset, status: u16, reply: &str) -> Verdict {
-    // The codes mean "busy" and "too many requests".
-    let (field, transient): (_, &[i64]) = match preset {
-        Preset::Dingtalk => ("errcode", &[-1, 130_101, 410_100]),
-        Preset::Feishu => ("code", &[11_232]),
-        Preset::Wecom => ("errcode", &[-1, 45_009]),
+    let field = match preset {
+        Preset::Dingtalk | Preset::Wecom => "errcode",
+        Preset::Feishu => "code",
         Preset::Teams => {
             let inner = reply.split_once("endpoint returned HTTP error ");
             let inner = inner.and_then(|(_, rest)| rest.get(..3)?.parse().ok());
@@ -147,10 +147,9 @@ pub(super) fn verdict(preset: Preset, status: u16, reply: &str) -> Verdict {
     };
     let code = serde_json::from_str::<Value>(reply).unwrap_or_default()[field].as_i64();
     match (of_status(status), code) {
-        (_, Some(code)) if transient.contains(&code) => Verdict::Retry,
+        (_, Some(code)) if code != 0 => Verdict::Retry,
         // Something other than the service has answered, such as a proxy.
         (Verdict::Accepted, None) => Verdict::Retry,
-        (Verdict::Accepted, Some(code)) if code != 0 => Verdict::Rejected,
         (verdict, _) => verdict,
     }
 }
@@ -168,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_transient_errors_are_retried() {
+    fn error_codes_and_transient_statuses_are_retried() {
         use Verdict::{Accepted, Rejected, Retry};
         for (preset, status, reply, expected) in [
             (Preset::Slack, 429, "", Retry),
@@ -181,8 +180,10 @@ mod tests {
                 Retry,
             ),
             (Preset::Dingtalk, 200, r#"{"errcode":410100}"#, Retry),
-            (Preset::Dingtalk, 200, r#"{"errcode":310000}"#, Rejected),
-            (Preset::Feishu, 400, r#"{"code":11232}"#, Retry),
+            (Preset::Dingtalk, 200, r#"{"errcode":660026}"#, Retry),
+            (Preset::Dingtalk, 200, r#"{"errcode":0}"#, Accepted),
+            (Preset::Dingtalk, 404, "<html>", Rejected),
+            (Preset::Feishu, 400, r#"{"code":9499}"#, Retry),
             (Preset::Wecom, 200, "<html>", Retry),
             (Preset::Wecom, 503, r#"{"errcode":0}"#, Retry),
         ] {
