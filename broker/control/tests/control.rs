@@ -436,6 +436,7 @@ async fn an_alarm_is_published_and_exported() {
                 open_files: 0,
                 store_latency: Duration::MAX,
                 certificate_expiry: Duration::ZERO,
+                too_few_racks: true,
             }),
         },
         ..settings()

@@ -408,6 +408,7 @@ pub(crate) const fn alarm_limits(config: &AlarmsConfig) -> AlarmLimits {
         failure_rate: config.failure_rate as u64,
         store_latency: config.store_latency.0,
         certificate_expiry: config.certificate_expiry.0,
+        too_few_racks: config.too_few_racks,
     }
 }
 

@@ -104,6 +104,7 @@ pub(crate) async fn start(shards: Shards, silent: &'static [u8]) -> Broker {
                 open_files: 0,
                 store_latency: Duration::MAX,
                 certificate_expiry: Duration::ZERO,
+                too_few_racks: true,
             }),
         },
     };

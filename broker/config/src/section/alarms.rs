@@ -26,6 +26,8 @@ section! {
         client_congestion: Interval = "1m"; in "1s..1d",
         /// How long before a certificate or a CRL expires an alarm is raised, but at most a quarter of its lifetime.
         certificate_expiry: Interval = "14d"; in "1h..365d",
+        /// Raise the alarm `too_few_racks` if a cluster has fewer racks than a partition has copies. Turn it off if that is intended.
+        too_few_racks: bool = "true",
         /// The webhooks that are told of alarms.
         webhooks: BTreeMap<String, WebhookConfig>,
     }

@@ -32,6 +32,8 @@ pub struct AlarmLimits {
     pub store_latency: Duration,
     /// The remaining validity of a certificate.
     pub certificate_expiry: Duration,
+    /// Whether copies that share a rack raise an alarm.
+    pub too_few_racks: bool,
 }
 
 /// Percentage points below its threshold at which a usage is good again.
@@ -114,7 +116,7 @@ pub(super) fn conditions(
     let mut all = machine(observation.now, machines, limits);
     all.extend(store(observation, limits));
     all.extend(shards(observation));
-    all.extend(dependencies(observation));
+    all.extend(dependencies(observation, limits));
     all.extend(expiring(certificates, observation.now.now, limits));
     all
 }
@@ -338,7 +340,7 @@ fn overload(observation: &Observation<'_>) -> Condition {
 }
 
 /// One condition for each backend and each other node, and those of the partitions.
-fn dependencies(observation: &Observation<'_>) -> Vec<Condition> {
+fn dependencies(observation: &Observation<'_>, limits: &AlarmLimits) -> Vec<Condition> {
     let backends = observation.now.backends.iter().map(|(name, metrics)| {
         let message = format!("{name} is not responding: clients that depend on it can't connect");
         let name = format!("backend_down/{name}");
@@ -354,11 +356,13 @@ fn dependencies(observation: &Observation<'_>) -> Vec<Condition> {
         Condition::new(name, State::of(member.state == MemberState::Down), message)
     });
     let partitions = observation.cluster.and_then(|it| it.partitions.as_ref());
-    let copies = partitions.into_iter().flat_map(replication);
+    let copies = partitions
+        .into_iter()
+        .flat_map(|it| replication(it, limits));
     backends.chain(nodes).chain(copies).collect()
 }
 
-fn replication(view: &PartitionsView) -> [Condition; 3] {
+fn replication(view: &PartitionsView, limits: &AlarmLimits) -> [Condition; 3] {
     let PartitionsView {
         count,
         replicas,
@@ -373,7 +377,7 @@ fn replication(view: &PartitionsView) -> [Condition; 3] {
         .with("partitions", under_replicated as u64).with("in_sync", in_sync_min as u64).with("replicas", replicas as u64),
         Condition::new("partitions_unavailable", State::of(unavailable > 0), format!("{unavailable} of {count} partitions are out of service; their sessions, and messages for them, are refused"))
         .with("partitions", unavailable as u64).with("count", count as u64),
-        Condition::new("too_few_racks", State::of(view.too_few_racks.is_some()), format!("copies of a partition share a rack: the nodes are in {racks}, and should be in {replicas} (`node.rack`)"))
+        Condition::new("too_few_racks", State::of(limits.too_few_racks && view.too_few_racks.is_some()), format!("copies of a partition share a rack: the nodes are in {racks}, and should be in {replicas} (`node.rack`)"))
         .with("racks", racks as u64).with("replicas", replicas as u64),
     ].map(Condition::sustained)
 }

@@ -18,6 +18,7 @@ const LIMITS: AlarmLimits = AlarmLimits {
     open_files: 80,
     store_latency: Duration::from_secs(1),
     certificate_expiry: Duration::from_hours(24),
+    too_few_racks: true,
 };
 
 /// The metrics of the broker and its machine.
@@ -275,5 +276,36 @@ fn a_disk_that_writes_nothing_is_slow() {
         store(&mut before).batches = written_before;
         store(&mut now).batches = written;
         assert_eq!(super::is_stuck(&before, &now), is_stuck, "{written}");
+    }
+}
+
+#[test]
+fn too_few_racks_can_be_turned_off() {
+    let view = PartitionsView {
+        version: 1,
+        count: 256,
+        shards: 3,
+        recommended_count: None,
+        replicas: 3,
+        leaderless: 0,
+        suspended: 0,
+        unavailable: 0,
+        too_few_racks: Some(1),
+        under_replicated: 0,
+        in_sync_min: 3,
+        catching_up: 0,
+        balanced: true,
+        importing: Vec::new(),
+        nodes: Vec::new(),
+    };
+    for (too_few_racks, state) in [(true, State::Bad), (false, State::Good)] {
+        let [.., racks] = replication(
+            &view,
+            &AlarmLimits {
+                too_few_racks,
+                ..LIMITS
+            },
+        );
+        assert_eq!((&*racks.name, racks.state), ("too_few_racks", state));
     }
 }
