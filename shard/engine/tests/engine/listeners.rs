@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use shard_engine::{ListenerId, ListenerSettings, MqttSettings, Refused, Settings, Zone};
+use shard_engine::{
+    DeliveryRates, ListenerId, ListenerSettings, MqttSettings, Refused, Settings, Zone,
+};
 use shard_session::Rate;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, ReasonCode, Version};
@@ -41,6 +43,49 @@ fn connack(broker: &mut Broker, version: Version) -> ReasonCode {
         }
     });
     reason.expect("the broker answers")
+}
+
+#[test]
+fn a_first_rate_limit_applies_to_connected_clients() {
+    let rate = Some(Rate::per_second(10, 2));
+    let publishing = ListenerSettings {
+        messages_rate: rate,
+        ..ListenerSettings::default()
+    };
+    let delivering = ListenerSettings {
+        delivery_rates: DeliveryRates {
+            messages: rate,
+            bytes: None,
+        },
+        ..ListenerSettings::default()
+    };
+    for (limited, shards) in [
+        (&publishing, 1),
+        (&publishing, 3),
+        (&delivering, 1),
+        (&delivering, 3),
+    ] {
+        let mut broker = with(ListenerSettings::default(), shards);
+        let subscriber = broker.client(Version::V311, "s");
+        broker.subscribe(subscriber, "t", Qos::AtMostOnce);
+        let publisher = broker.client(Version::V311, "p");
+        let burst = |broker: &mut Broker| {
+            for _ in 0..5 {
+                broker.publish(publisher, "t", "", Qos::AtMostOnce);
+            }
+            broker.messages(subscriber).len()
+        };
+        assert_eq!(burst(&mut broker), 5);
+        change(&mut broker, FIRST, limited);
+        let mut counts = vec![burst(&mut broker)];
+        for _ in 0..4 {
+            broker.advance(Duration::from_millis(110));
+            counts.push(broker.messages(subscriber).len());
+        }
+        assert_eq!(counts, [2, 1, 1, 1, 0]);
+        change(&mut broker, FIRST, &ListenerSettings::default());
+        assert_eq!(burst(&mut broker), 5);
+    }
 }
 
 #[test]

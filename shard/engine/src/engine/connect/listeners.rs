@@ -44,14 +44,26 @@ impl Engine {
 
     /// Adds or updates a listener.
     ///
-    /// Connected clients keep their negotiated settings. New rate limits apply to those that were
-    /// rate limited already.
+    /// Connected clients keep their negotiated settings, but get the new rate limits.
     ///
     /// # Panics
     ///
     /// If `listener` is neither an existing ID nor the next one.
     pub fn listen(&mut self, listener: ListenerId, settings: ListenerSettings) {
         let number = usize::from(listener.0);
+        let limits = |it: &ListenerSettings| (it.limits_rates(), it.limits_deliveries());
+        let (inbound, outbound) = limits(&settings);
+        let is_known = number < self.clients.listeners.len();
+        let had = is_known.then(|| limits(self.clients.listeners.of(listener)));
+        // Only a first limit needs this pass: a connection has token buckets only if it needs them.
+        if had.is_some_and(|had| inbound && !had.0 || outbound && !had.1) {
+            for (_, connection) in self.clients.connections.iter_mut() {
+                if connection.listener == listener && connection.session.is_some() {
+                    connection.limit(inbound, outbound);
+                    connection.plain &= !outbound;
+                }
+            }
+        }
         self.clients.listeners.set(number, settings);
     }
 
