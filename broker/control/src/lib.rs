@@ -4,7 +4,7 @@
 //! [`Mailboxes`], for example to collect counters or to publish. It is not on the message path, so a slow scrape delays no
 //! client. Pure functions ([`metrics`], [`status`], [`sys_topics`]) render the monitoring output from a [`Snapshot`].
 //!
-//! Modules in import order: the leaves (`clock`, `files`, `notified`, `process`, `rng`, `sync`), `access`, `shards`,
+//! Modules in import order: the leaves (`clock`, `descriptors`, `files`, `notified`, `process`, `rng`, `sync`), `access`, `shards`,
 //! `cluster`, `backup`, `monitoring`, `admin`, `tasks`, `http`, `control`. Start with [`Control`], then
 //! `shards/dispatcher.rs`.
 
@@ -19,6 +19,7 @@ mod backup;
 mod clock;
 mod cluster;
 mod control;
+mod descriptors;
 mod files;
 mod http;
 mod monitoring;

@@ -14,6 +14,7 @@ use super::dial::HANDSHAKE_TIMEOUT;
 use super::handshake::{self, Purpose};
 use super::nodes::Nodes;
 use super::replication::ReplicationPeer;
+use crate::descriptors::group_max;
 
 /// Maximum number of concurrent handshakes. Full: new connections wait in the listen backlog.
 const HANDSHAKES_MAX: usize = 256;
@@ -32,6 +33,10 @@ pub(super) async fn serve(listener: TcpListener, nodes: Arc<Nodes>, router: Rout
             tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             continue;
         };
+        if HANDSHAKES_MAX - permits.available_permits() > group_max(&socket, HANDSHAKES_MAX) {
+            // A node dials again.
+            continue;
+        }
         let (nodes, router) = (Arc::clone(&nodes), router.clone());
         tokio::spawn(async move {
             let accepted =

@@ -3,6 +3,7 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::VecDeque;
+use std::os::fd::AsRawFd;
 use std::sync::{Arc, Weak};
 
 use axum::Router;
@@ -16,9 +17,11 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpListener;
-use tokio::task::AbortHandle;
+use tokio::task::JoinHandle;
 
-/// Maximum number of connections; their file descriptors are reserved from those for MQTT clients. Full: the oldest
+use crate::descriptors::group_max;
+
+/// Maximum number of connections; fewer while file descriptors are short. Full: the oldest
 /// unprotected one is closed, so that idle connections cannot lock others out.
 const CONNECTIONS_MAX: usize = 128;
 
@@ -52,20 +55,25 @@ pub(crate) fn enable_keepalive(listener: &TcpListener) {
 }
 
 /// Serves until the runtime ends.
-pub(crate) async fn serve(mut listener: impl Listener<Addr = SocketAddr>, router: Router) -> ! {
+pub(crate) async fn serve(
+    mut listener: impl Listener<Addr = SocketAddr, Io: AsRawFd>,
+    router: Router,
+) -> ! {
     let service = TowerToHyperService::new(router.with_state::<()>(()));
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT);
     // Oldest first. May include finished tasks. A connection is protected while its `Arc` is shared.
-    let mut open = VecDeque::<(AbortHandle, Arc<()>)>::new();
+    let mut open = VecDeque::<(JoinHandle<()>, Arc<()>)>::new();
     loop {
         let (stream, address) = listener.accept().await;
         open.retain(|(task, _)| !task.is_finished());
-        if open.len() == CONNECTIONS_MAX {
+        while open.len() >= group_max(&stream, CONNECTIONS_MAX) {
             let unprotected = open.iter().position(|(_, it)| Arc::strong_count(it) == 1);
             if let Some((task, _)) = open.remove(unprotected.unwrap_or(0)) {
                 task.abort();
+                // It keeps its descriptor until it has ended.
+                _ = task.await;
             }
         }
         let protection = Arc::new(());
@@ -81,6 +89,6 @@ pub(crate) async fn serve(mut listener: impl Listener<Addr = SocketAddr>, router
         let connection = connection.with_upgrades();
         // Connection errors concern only the client.
         let task = tokio::spawn(async { _ = connection.await });
-        open.push_back((task.abort_handle(), protection));
+        open.push_back((task, protection));
     }
 }

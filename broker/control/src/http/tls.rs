@@ -14,6 +14,8 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use crate::descriptors::group_max;
+
 /// Maximum number of concurrent handshakes. Full: the oldest is aborted, so that idle connections cannot lock others out.
 const HANDSHAKES_MAX: usize = 256;
 
@@ -47,8 +49,7 @@ impl TlsListener {
         let Some(config) = self.tls.current().config().cloned() else {
             return;
         };
-        self.pending.retain(|handshake| !handshake.is_finished());
-        if self.pending.len() == HANDSHAKES_MAX
+        while self.pending.len() >= group_max(&socket, HANDSHAKES_MAX)
             && let Some(oldest) = self.pending.pop_front()
         {
             oldest.abort();
@@ -67,13 +68,16 @@ impl Listener for TlsListener {
 
     async fn accept(&mut self) -> Accepted {
         loop {
+            self.pending.retain(|handshake| !handshake.is_finished());
+            // An aborted handshake keeps its descriptor until its task has ended.
+            let is_settled = self.handshakes.len() == self.pending.len();
             tokio::select! {
                 Some(done) = self.handshakes.join_next() => {
                     if let Ok(Some(accepted)) = done {
                         return accepted;
                     }
                 }
-                (socket, address) = Listener::accept(&mut self.listener) => {
+                (socket, address) = Listener::accept(&mut self.listener), if is_settled => {
                     self.start_handshake(socket, address);
                 }
             }

@@ -1,7 +1,9 @@
 """The process: start, refusal to start, configuration, signals, graceful stop."""
 
+import contextlib
 import json
 import os
+import select
 import signal
 import socket
 import time
@@ -10,8 +12,9 @@ import urllib.error
 import pytest
 
 import wire
-from broker import HOST, Broker, binary, until
+from broker import HOST, Broker, binary, free_port, until
 from raw import Closed, Timeout
+from transports import certificates
 from wire import Will
 
 pytestmark = pytest.mark.skein
@@ -337,6 +340,39 @@ def test_connections_leave_descriptors_for_the_store_and_the_api(idle):
     broker.ask("PUT", "/store/checkpoints", "a", timeout=30)
     assert inside.publish("kept", "2", 1, retain=True).code < 0x80
     assert broker.metrics()['skein_store_state{state="healthy"}'] == 1
+    broker.stop()
+
+
+@pytest.mark.parametrize("port", ["http", "https", "cluster"])
+def test_idle_connections_to_other_ports_leave_descriptors_for_the_store(idle, tmp_path, port):
+    address = HOST, idle.api_port
+    if port == "https":
+        for name, file in ("certfile", "server.pem"), ("keyfile", "server.key"):
+            idle.settings[f"api.ssl_options.{name}"] = str(certificates() / file)
+    if port == "cluster":
+        address, key = (HOST, free_port()), str(tmp_path / "cluster.key")
+        idle.cli("cluster", "keygen", key)
+        idle.settings |= {"cluster.key_file": key, "cluster.bind": f"{HOST}:{address[1]}"}
+    broker = limited(idle, 300)
+    broker.spawn()
+    until(lambda: broker.cli("status", "--config", str(broker.config_file())).returncode == 0, "it is ready", 40, 0.2)
+    for _ in range(300):
+        broker.dial()
+    until(lambda: "open_files_exhausted" in broker.log(), "connections are refused")
+    with contextlib.ExitStack() as stack:
+        crowd = [stack.enter_context(socket.create_connection(address, 20)) for _ in range(120)]
+        poll = select.poll()
+        for each in crowd:
+            poll.register(each, select.POLLIN)
+        most = 0
+
+        def surplus_is_closed():
+            nonlocal most
+            most = max(most, len(os.listdir(f"/proc/{broker.process.pid}/fd")))
+            return len(poll.poll(0)) >= 100
+
+        until(surplus_is_closed, "the surplus is closed", 30)
+        assert most <= 250, "half of the reserve of 100 is for the store"
     broker.stop()
 
 
