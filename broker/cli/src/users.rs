@@ -1,6 +1,7 @@
 //! `skein users`: lines for the file that `authentication` names, and the users of a running broker.
 
 pub(crate) mod generate;
+mod name_list;
 mod running;
 
 use std::io::{self, BufRead, Write};

@@ -1,12 +1,12 @@
 //! `skein users generate`: users with random secrets.
 
-use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
 
-use broker_access::{is_valid_username, table_record};
+use broker_access::table_record;
 use serde_json::{Value, json};
 
+use super::name_list::NameList;
 use super::running::{CHUNK, PATH};
 use crate::broker::{Broker, CliError};
 use crate::import_file::ImportFile;
@@ -24,22 +24,9 @@ pub(crate) fn names(
             .collect());
     };
     let file = ImportFile::read(path, errors)?;
-    let (mut names, mut seen) = (Vec::new(), BTreeSet::new());
-    let lines = (1_usize..).zip(file.text.lines().map(str::trim));
-    for (line, name) in lines.filter(|(_, name)| !name.is_empty()) {
-        if !is_valid_username(name) {
-            let why = "a name must be text of 1 to 65535 bytes, without control characters";
-            return Err(file.refused(format!("line {line}: {why}")));
-        }
-        if !seen.insert(name) {
-            return Err(file.refused(format!("line {line}: duplicate user")));
-        }
-        names.push(name.to_owned());
-    }
-    if names.is_empty() {
-        return Err(file.refused("no names found"));
-    }
-    Ok(names)
+    let list = NameList::parse(&file.text).map_err(|why| file.refused(why))?;
+    file.warn(list.warning, errors)?;
+    Ok(list.names)
 }
 
 /// Creates the users in batches. Each is printed before the next is requested, so a refusal loses no secret.

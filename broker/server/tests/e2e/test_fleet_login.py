@@ -153,7 +153,12 @@ def test_generating_is_atomic_and_replaces_users_only_on_request(start, tmp_path
         code, problem = api(broker, "POST", GENERATE, {"user_ids": names})
         assert (code, cause in problem["message"]) == (status, True), problem
     file = tmp_path / "names"
-    for text, cause in [("a\n\na\n", "line 3: duplicate"), ("\n", "no names"), ("00:1a\r\n", "already exists")]:
+    for text, cause in [
+        ("a\n\na\n", "line 3: duplicate"),
+        ("\n", "no names"),
+        ("serial,site\r\nc1,Plant 7\r\n", "several columns"),
+        ('"00:1a"\r\n', "already exists"),
+    ]:
         file.write_text(text)
         ran = broker.cli("users", "generate", "--names", str(file), "--config", str(broker.config_file()))
         assert (ran.returncode, ran.stdout, cause in ran.stderr) == (1, "", True), ran
