@@ -63,7 +63,11 @@ pub fn config_check(
     for overridden in &loaded.overrides {
         writeln!(out, "{file}: warning: {overridden}")?;
     }
-    for warning in &loaded.warnings {
+    for warning in loaded
+        .warnings
+        .iter()
+        .filter(|it| !loaded.masks.contains(it))
+    {
         writeln!(out, "{}: warning: {}", warning.origin, warning.message)?;
     }
     for warning in &found.warnings {
@@ -72,7 +76,10 @@ pub fn config_check(
     for error in &found.errors {
         writeln!(out, "{file}: {error}")?;
     }
-    if !found.errors.is_empty() {
+    for mask in &loaded.masks {
+        writeln!(out, "{mask}")?;
+    }
+    if !found.errors.is_empty() || !loaded.masks.is_empty() {
         return Ok(Outcome::Refused);
     }
     if loaded.overrides.iter().all(|it| it.is_addition) {

@@ -7,6 +7,7 @@ use crate::access_lists::AccessLists;
 use crate::decoder::Decoder;
 use crate::field::{Section, section};
 use crate::node::Node;
+use crate::secrets::pasted_masks;
 use crate::section::{
     AlarmsConfig, ApiConfig, AuthenticationConfig, AuthenticationSettingsConfig,
     AuthorizationConfig, AutoSubscribeConfig, BannedConfig, BrokerConfig, ClusterConfig,
@@ -130,6 +131,8 @@ pub struct Loaded {
     pub overrides: Vec<Override>,
     /// Valid values that may be mistakes.
     pub warnings: Vec<Finding>,
+    /// The warnings about masks in place of secrets. They are always mistakes, but do not prevent a start.
+    pub masks: Vec<Finding>,
 }
 
 /// Reads the built-in defaults, then `file` over them, then the variables of `environment` over both.
@@ -280,6 +283,7 @@ fn read_all(
     };
     let mut tree = built_in();
     findings.extend(apply_layers(&mut tree, &written, changes, environment));
+    let masks = pasted_masks(&tree, "");
     ZonesConfig::inherit_globals(&mut tree);
     let access_lists = AccessLists::of(&tree);
     let mut decoder = Decoder::new(keys());
@@ -290,7 +294,9 @@ fn read_all(
     decoder.warnings.extend(warnings::of_documents(&config));
     let values = decoder.values;
     decoder.warnings.extend(check::warnings(&config, &values));
+    decoder.warnings.extend(masks.iter().cloned());
     let loaded = Loaded {
+        masks,
         overrides: changes.overrides(&written, &config.node.data_dir),
         warnings: decoder.warnings,
         config,
@@ -299,6 +305,24 @@ fn read_all(
         access_lists,
     };
     (loaded, findings)
+}
+
+/// The file, the changes and the environment as one JSON object: as they were written, and with their secrets.
+#[must_use]
+pub fn written_values(
+    written: &FileSnapshot,
+    changes: &Changes,
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> serde_json::Value {
+    let mut tree = built_in();
+    // Loading has reported any errors.
+    apply_layers(
+        &mut tree,
+        written,
+        changes,
+        &environment.into_iter().collect(),
+    );
+    crate::json::json(tree)
 }
 
 /// Merges the file, the changes and the environment into `tree`, in that order. Returns their errors.

@@ -49,7 +49,7 @@ pub use changes::{
 pub use check::has_port;
 pub use config::{
     API_ADDRESS_FILE, API_KEY_FILE, Config, EXAMPLE, Loaded, keys, load, load_changed,
-    load_effective, load_lenient, load_partial, load_snapshot,
+    load_effective, load_lenient, load_partial, load_snapshot, written_values,
 };
 pub use documents::{Document, DocumentList, Documents, TypedDocuments, check_document_name};
 pub use effective::Effective;

@@ -1,11 +1,13 @@
 //! Hiding the secrets in a document, and putting them back into one that was edited.
 
+mod pasted;
 mod shown;
 mod url;
 
 use serde_json::Value;
 use wire_text::is_inline_pem;
 
+pub(crate) use self::pasted::pasted_masks;
 pub use self::shown::{for_viewer, scrubbed};
 use self::url::masked_url;
 use crate::files::is_private_key_field;
@@ -41,6 +43,9 @@ const SECRET_WORDS: [&str; 8] = [
 
 /// Fields whose values are sent to a server, and can be credentials whatever they are called.
 const REQUEST_FIELDS: [&str; 2] = ["body", "headers"];
+
+/// Fields with prose for people, which is never sent to a server.
+const DESCRIPTIONS: [&str; 2] = ["desc", "description"];
 
 fn has_secret_name(name: &str) -> bool {
     let name = name.to_ascii_lowercase().replace('-', "_");
@@ -85,6 +90,9 @@ pub(crate) fn masked(name: &str, text: &str, in_request: bool) -> Option<String>
     let is_reference = text.is_empty() || text.starts_with("file://");
     if is_named && !is_reference {
         return Some(REDACTED.to_owned());
+    }
+    if !in_request && DESCRIPTIONS.contains(&name) && !is_private_key(name, text) {
+        return None;
     }
     masked_content(&name.to_ascii_lowercase(), text)
 }

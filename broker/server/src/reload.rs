@@ -105,7 +105,6 @@ impl Reload {
         (listeners, engine, integration): (Option<Listeners>, EngineSettings, Integration),
     ) -> Self {
         api_keys.live.set_access_lists(loaded.access_lists.clone());
-        api_keys.live.set_collector(&loaded.config.opentelemetry);
         data_dir::record_access(
             &loaded.config.node.data_dir,
             &loaded.written,
@@ -413,7 +412,6 @@ impl Reload {
             control.change_settings(Arc::clone(&engine.settings)).await;
         }
         self.engine = engine;
-        self.api_keys.live.set_collector(&config.opentelemetry);
         control.set_alarm_limits(alarm_limits(&config.alarms));
         let topics = &config.sys_topics;
         if *topics != self.config.sys_topics {

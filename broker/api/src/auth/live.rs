@@ -3,9 +3,8 @@
 use std::fmt;
 use std::sync::{Arc, RwLock};
 
-use broker_config::{AccessLists, OpentelemetryConfig};
+use broker_config::AccessLists;
 use broker_control::{read_locked, write_locked};
-use serde_json::{Value, json};
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::accounts::{Accounts, SetupLinks};
@@ -19,7 +18,6 @@ pub struct LiveConfig(Arc<Shared>);
 struct Shared {
     accounts: RwLock<Arc<Accounts>>,
     access_lists: RwLock<Arc<AccessLists>>,
-    collector: RwLock<Value>,
     setup_links: SetupLinks,
     editing: Mutex<()>,
 }
@@ -42,15 +40,6 @@ impl LiveConfig {
         *write_locked(&self.0.access_lists) = Arc::new(lists);
     }
 
-    /// Replaces the address and the credentials of the `OpenTelemetry` collector.
-    pub fn set_collector(&self, config: &OpentelemetryConfig) {
-        *write_locked(&self.0.collector) = json!({
-            "cacertfile": config.cacertfile,
-            "endpoint": config.endpoint,
-            "headers": config.headers.0,
-        });
-    }
-
     /// The path of a new one-time link that creates an administrator; `None` if there is one already.
     #[must_use]
     pub fn first_setup_link(&self) -> Option<String> {
@@ -66,10 +55,6 @@ impl LiveConfig {
 
     pub(crate) fn access_lists(&self) -> Arc<AccessLists> {
         Arc::clone(&read_locked(&self.0.access_lists))
-    }
-
-    pub(crate) fn collector(&self) -> Value {
-        read_locked(&self.0.collector).clone()
     }
 
     pub(crate) fn setup_links(&self) -> &SetupLinks {

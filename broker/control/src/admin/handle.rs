@@ -151,6 +151,17 @@ impl BrokerHandle {
         export.await.map_err(|error| error.to_string())
     }
 
+    /// The configuration as one object, without defaults and with its secrets.
+    ///
+    /// # Errors
+    ///
+    /// The reason why it can't be read.
+    pub async fn written_config(&self) -> Result<serde_json::Value, String> {
+        let (sender, values) = oneshot::channel();
+        reload::request(&self.0.reload, ConfigAction::Written(sender)).await?;
+        values.await.map_err(|error| error.to_string())
+    }
+
     /// The current log level.
     #[must_use]
     pub fn log_level(&self) -> String {

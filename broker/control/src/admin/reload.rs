@@ -34,6 +34,8 @@ pub enum ConfigAction {
     Read,
     /// Close and reopen the named listener, without changing the configuration.
     Restart(Box<str>),
+    /// Send back the values as they were written, with their secrets.
+    Written(oneshot::Sender<serde_json::Value>),
 }
 
 /// An atomic change of configuration values.

@@ -1,7 +1,7 @@
 //! Dispatches configuration requests and logs their results.
 
 use anyhow::anyhow;
-use broker_config::Export;
+use broker_config::{Export, written_values};
 use broker_control::{ConfigAction, Control};
 use tracing::{info, warn};
 
@@ -48,6 +48,12 @@ impl Reload {
                 return text(plan.map(|(report, values)| {
                     _ = planned.send(values);
                     report
+                }));
+            }
+            ConfigAction::Written(sender) => {
+                return text(self.read_changes().map(|changes| {
+                    _ = sender.send(written_values(&self.written, &changes, environment()));
+                    Report::default()
                 }));
             }
             ConfigAction::Change(change) => {

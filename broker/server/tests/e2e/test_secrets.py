@@ -209,6 +209,45 @@ def test_masked_values_that_are_written_back_destroy_no_secret(broker, closed, s
         assert status == expected and "******" in problem["message"], (body, problem)
 
 
+def test_every_section_can_be_written_back_as_it_was_read(broker, closed):
+    broker.expect_log("bridge_down|backend_down|monitoring_down|exhook")
+    rule = {"sql": 'SELECT * FROM "a"', "description": "https://wiki.example/?p=42"}
+    webhook = {"url": f"http://{closed}/{SECRET}", "enable": False}
+    settings = settings_with_secrets(closed) | {"rule_engine.rules.r": rule, "alarms.webhooks.w": webhook}
+    ok(broker, "PUT", "/configs", settings)
+    assert ok(broker, "GET", "/configs/rule_engine")["rules"]["r"] == rule
+
+    def check(key, former):
+        stored = json.loads((broker.folder / "data/changes.json").read_text())[key]["value"]
+        for secret in SECRET, *key_lines():
+            assert stored.count(secret) == json.dumps(former).count(secret), key
+        assert "******" not in stored and values() == before, key
+
+    def values():
+        return {it["key"]: it["value"] for it in ok(broker, "GET", "/configs")}
+
+    before = values()
+    for key, former in settings.items():
+        ok(broker, "PUT", "/configs", {key: ok(broker, "GET", f"/configs/{key}")})
+        check(key, former)
+    ok(broker, "PUT", "/configs/actions", ok(broker, "GET", "/configs/actions"))
+    check("actions.http", settings["actions.http.c"])
+    ok(broker, "PUT", "/gateways/stomp/authentication", ok(broker, "GET", "/gateways/stomp/authentication"))
+    check("gateway.stomp.authentication", settings["authentication"])
+    moved = ok(broker, "GET", "/configs/connectors.http.c") | {"url": f"http://{HOST}:{broker.port}/"}
+    status, problem = call(broker, "PUT", "/configs", {"connectors.http.c": moved})
+    assert status == 409 and "the server" in problem["message"], problem
+
+
+def test_a_mask_in_the_file_fails_the_check_but_not_the_start(idle, closed):
+    idle.expect_log("stands for a hidden secret")
+    idle.settings["connectors.http.c"] = {"url": f"http://{closed}/?code=******", "enable": False}
+    checked = idle.cli("config", "check", str(idle.config_file()))
+    assert checked.returncode == 1 and checked.stdout.count("`connectors.http.c.url`: `******`") == 1, checked
+    assert "stands for a hidden secret" in idle.start().log()
+    idle.stop()
+
+
 def test_a_refused_mask_has_the_released_status(broker, closed):
     broker.expect_log("config_refused")
     http = {"url": f"http://{closed}/", "headers": {"authorization": "******"}}

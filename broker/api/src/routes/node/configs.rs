@@ -8,6 +8,7 @@ pub(crate) mod overrides;
 pub(crate) mod schema;
 pub(crate) mod section;
 pub(crate) mod settings;
+mod write_back;
 
 use std::collections::BTreeMap;
 
@@ -142,7 +143,7 @@ pub(crate) async fn change(
         return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
     }
     let change = ConfigChange {
-        values,
+        values: write_back::restore(&context.broker, values).await?,
         is_dry_run,
         ..ConfigChange::default()
     };
@@ -152,11 +153,10 @@ pub(crate) async fn change(
 /// Commits a change on behalf of the caller, for the cluster or for the node that the request names.
 pub(crate) async fn commit(
     context: &Context,
-    mut change: ConfigChange,
+    change: ConfigChange,
 ) -> Result<Json<ConfigReport>, Problem> {
     // The caller may have been revoked while the request waited for a lock.
     context.auth.reauthorize(&context.caller)?;
-    guard::keep_collector_secrets(&mut change.values, &context.auth.live.collector())?;
     for (key, text) in &change.values {
         let value = text.as_deref().map(serde_json::from_str).transpose();
         let value = value.map_err(|_| Problem::bad_request(format!("`{key}` is not JSON")))?;
@@ -278,7 +278,7 @@ declare!(change_config: access = Administrator, scope = System, cluster = Local)
 /// Change configuration values
 ///
 /// The change is atomic: `{"listeners.tcp.default.max_connections": 1000}`. It overrides the configuration file and persists across
-/// restarts, until `null` resets it. Keys set by environment variables can't be changed. The response names the keys that need a restart.
+/// restarts, until `null` resets it. A masked value that is sent back unchanged keeps its secret. Keys set by environment variables can't be changed. The response names the keys that need a restart.
 #[utoipa::path(put, path = "/configs", tag = "Configuration", params(ConfigQuery), request_body = BTreeMap<String, Value>, responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn change_config(
     context: Context,

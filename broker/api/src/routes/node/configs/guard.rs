@@ -1,8 +1,9 @@
 //! The guard for settings that name a file of the broker, or that send a stored secret to a server.
 //!
-//! Every change of the configuration and every probe passes [`check`]. Every route that accepts `******` uses [`keep_secrets`].
+//! Every change of the configuration and every probe passes [`check`]. Every route that accepts `******` uses [`keep_secrets`]
+//! or [`check_same_server`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use broker_config::value::is_pem;
 use broker_config::{
@@ -78,16 +79,9 @@ pub(crate) fn check(
     else {
         return Ok(());
     };
-    // The released status for a header of a backend is 400 on every route.
-    let is_header = leaf.parent.ends_with(".http.headers");
-    let code = if is_header {
-        ErrorCode::BadRequest
-    } else {
-        invalid
-    };
     let path = leaf.path();
     let why = format!("`{path}`: `{REDACTED}` stands for a hidden secret; give the secret itself");
-    Err(Problem::new(code, why))
+    Err(Problem::new(leaf.refusal_code(invalid), why))
 }
 
 /// Replaces each `******` in `edited` by the secret in `former`, unless that would send it to another server.
@@ -104,49 +98,54 @@ pub(crate) fn keep_secrets_with(
     translate: impl Fn(Value) -> Result<Value, Problem>,
 ) -> Result<(), Problem> {
     let server = |entry: &Value| translate(entry.clone()).map(|entry| destination(&entry));
-    // A private key never leaves the broker.
-    let masked = leaves("", edited)
-        .into_iter()
-        .find(|leaf| is_masked(&leaf.text) && !takes_pem(&leaf.name));
+    let masked = sent_secret("", edited);
     restore_secrets(edited, former);
     match masked {
         Some(leaf) if !former.is_null() && server(edited)? != server(former)? => {
-            Err(Problem::bad_request(format!(
-                "`{}`: the server or its TLS settings change, so `{REDACTED}` can't keep the secret; send it again",
-                leaf.path()
-            )))
+            Err(Problem::bad_request(leaf.server_changed()))
         }
         Some(_) | None => Ok(()),
     }
 }
 
-/// Like [`keep_secrets`], for the changed keys of the section `opentelemetry`, whose settings in force are `former`.
-pub(crate) fn keep_collector_secrets(
-    changes: &mut BTreeMap<String, Option<String>>,
-    former: &Value,
+/// Like [`keep_secrets`], for the entry at `key` of the configuration. `edited` may spell out the defaults that `shown` has.
+pub(super) fn check_same_server(
+    key: &str,
+    edited: &Value,
+    stored: &Value,
+    shown: &Value,
 ) -> Result<(), Problem> {
-    let mut edited = former.clone();
-    for (key, text) in changes {
-        let pointer = Changes::key(key).unwrap_or_default().replace('.', "/");
-        let Some(pointer) = pointer.strip_prefix("opentelemetry") else {
-            continue;
-        };
-        let value = serde_json::from_str::<Value>(text.as_deref().unwrap_or("null"));
-        let (Ok(mut value), Some(stored), Some(slot)) =
-            (value, former.pointer(pointer), edited.pointer_mut(pointer))
-        else {
-            continue;
-        };
-        match (slot, value.clone()) {
-            (Value::Object(fields), Value::Object(new)) => fields.extend(new),
-            (slot, new) => *slot = new,
+    let mut restored = edited.clone();
+    restore_secrets(&mut restored, stored);
+    let [new, written, shown] = [&restored, stored, shown].map(destination);
+    // An entry may leave out the sections of other backends, which get none of its secrets.
+    let is_unused = |path: &str| {
+        let section = path.split('.').next().unwrap_or_default();
+        ["database", "http", "ldap"].contains(&section) && edited.get(section).is_none()
+    };
+    let is_kept = |path: &String| is_unused(path) || new.iter().any(|it| it.0 == *path);
+    let is_same = new
+        .iter()
+        .all(|it| written.contains(it) || shown.contains(it))
+        && written.iter().all(|(path, _)| is_kept(path));
+    match sent_secret(key, edited) {
+        Some(leaf) if !is_same => {
+            // The released status for the collector is 400 on every route.
+            let code = if key == "opentelemetry" {
+                ErrorCode::BadRequest
+            } else {
+                leaf.refusal_code(ErrorCode::UpdateFailed)
+            };
+            Err(Problem::new(code, leaf.server_changed()))
         }
-        restore_secrets(&mut value, stored);
-        if let Some(text) = text {
-            *text = value.to_string();
-        }
+        Some(_) | None => Ok(()),
     }
-    keep_secrets(&mut edited, former)
+}
+
+/// A masked value that stands for a secret which is sent to a server. A private key never leaves the broker.
+fn sent_secret(key: &str, entry: &Value) -> Option<Leaf> {
+    let is_sent = |leaf: &Leaf| is_masked(&leaf.text) && !takes_pem(&leaf.name);
+    leaves(key, entry).into_iter().find(is_sent)
 }
 
 fn effective(config: &[Effective], key: &str) -> Option<Value> {
@@ -272,7 +271,7 @@ fn leaves(key: &str, value: &Value) -> Vec<Leaf> {
     found
 }
 
-fn join(parent: &str, name: &str) -> String {
+pub(super) fn join(parent: &str, name: &str) -> String {
     let dot = if parent.is_empty() { "" } else { "." };
     format!("{parent}{dot}{name}")
 }
@@ -280,6 +279,22 @@ fn join(parent: &str, name: &str) -> String {
 impl Leaf {
     fn path(&self) -> String {
         join(&self.parent, &self.name)
+    }
+
+    /// The code with which its mask is refused. The released status for a header of a backend is 400 on every route.
+    fn refusal_code(&self, usual: ErrorCode) -> ErrorCode {
+        if self.parent.ends_with(".http.headers") {
+            ErrorCode::BadRequest
+        } else {
+            usual
+        }
+    }
+
+    fn server_changed(&self) -> String {
+        format!(
+            "`{}`: the server or its TLS settings change, so `{REDACTED}` can't keep the secret; send it again",
+            self.path()
+        )
     }
 
     fn is_free_form(&self) -> bool {

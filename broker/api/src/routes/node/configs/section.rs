@@ -10,7 +10,7 @@ use crate::request::{Body, Parameters, PathParams, Problem};
 use crate::routes::context::Context;
 
 /// The entry of `tree` at a path such as `b."c.d"[0].e`, which is created if it is missing.
-fn entry_at<'a>(mut tree: &'a mut Value, path: &str) -> &'a mut Value {
+pub(super) fn entry_at<'a>(mut tree: &'a mut Value, path: &str) -> &'a mut Value {
     let mut rest = path;
     while !rest.is_empty() {
         rest = rest.strip_prefix('.').unwrap_or(rest);
