@@ -80,6 +80,57 @@ pub fn is_reloadable(path: &str) -> bool {
     restart_reason(path).is_none()
 }
 
+/// The keys of `mqtt` whose values a connection keeps.
+const KEPT_MQTT_KEYS: [&str; 19] = [
+    "client_attrs_init",
+    "exclusive_subscription",
+    "idle_timeout",
+    "keepalive_multiplier",
+    "max_clientid_len",
+    "max_inflight",
+    "max_packet_size",
+    "max_qos_allowed",
+    "max_receive",
+    "max_session_expiry_interval",
+    "max_topic_alias",
+    "max_topic_alias_out",
+    "response_information",
+    "retain_available",
+    "retry_interval",
+    "server_keepalive",
+    "shared_subscription",
+    "validate_payload_format",
+    "wildcard_subscription",
+];
+
+/// Whether connected clients are not affected by a change of this key until they reconnect.
+#[must_use]
+pub fn is_for_new_connections(path: &str) -> bool {
+    let names: Vec<_> = path.split(['.', '[']).collect();
+    let is_rate = |name: &str| {
+        !name.starts_with("max_conn") && (name.ends_with("_rate") || name.ends_with("_burst"))
+    };
+    match names[..] {
+        ["mqtt", name, ..] | ["zones", _, "mqtt", name, ..] => KEPT_MQTT_KEYS.contains(&name),
+        ["authentication" | "auto_subscribe" | "rewrite", ..]
+        | ["authentication_settings", "allow_anonymous"]
+        | ["store", "durability"]
+        | ["zones", _, "durability" | "limits", ..] => true,
+        ["gateway" | "listeners", .., name] => {
+            let immediate = [
+                "bind",
+                "crlfiles",
+                "enable",
+                "high_watermark",
+                "send_timeout",
+                "when_stopped",
+            ];
+            !is_rate(name) && !immediate.contains(&name)
+        }
+        _ => false,
+    }
+}
+
 fn is_applied_on_reload(path: &str) -> bool {
     let sections = [
         "alarms.",

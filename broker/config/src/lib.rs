@@ -58,7 +58,7 @@ pub use files::{takes_file, takes_pem};
 pub use finding::{Finding, LoadError};
 pub use incremental::load_incremental;
 pub use json::json_of;
-pub use key::{Key, is_reloadable, restart_reason};
+pub use key::{Key, is_for_new_connections, is_reloadable, restart_reason};
 pub use limits::KEYS_MAX;
 pub use origin::Origin;
 pub use overrides::Override;

@@ -196,8 +196,11 @@ impl Reload {
             tenants: self.config.tenants.clone(),
             ..config
         };
+        let applied = self.broker.as_ref().map(BrokerHandle::config);
         let report = Report {
             changed: changed_listeners(&self.config, &config),
+            for_new_connections: applied.and_then(|it| changes::for_new_connections(&it, values)),
+            notes: Vec::from_iter(telemetry::unapplied(&self.config, &config)),
             needs_restart: changes::needs_restart(&self.started, values),
             ..Report::default()
         };
@@ -356,7 +359,8 @@ impl Reload {
             self.api_keys.replace(api_keys);
         }
         self.certificates.rotate_ticket_keys().await;
-        report.notes = self.integration.apply(catalog, is_explicit).await;
+        let notes = self.integration.apply(catalog, is_explicit).await;
+        report.notes.extend(notes);
         let streams = self.config.stream_definitions();
         control.broker().set_streams(streams).await;
         control.track_slow_subscribers(slow).await;

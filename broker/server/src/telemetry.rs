@@ -87,6 +87,16 @@ pub(crate) fn start(config: &Config, control: &Control, is_change: bool) -> anyh
     Ok(())
 }
 
+/// A warning if the log exporter, which starts before the broker, misses a change of the collector.
+pub(crate) fn unapplied(before: &Config, after: &Config) -> Option<String> {
+    let [old, new] = [before, after].map(|it| &it.opentelemetry);
+    let is_same = old.endpoint == new.endpoint
+        && old.headers == new.headers
+        && old.cacertfile == new.cacertfile;
+    let warning = "logs go to the former collector, with its former headers, until the next start";
+    (old.logs.enable && !is_same).then(|| format!("`opentelemetry`: {warning}"))
+}
+
 /// Restarts the exporters if their settings have changed.
 ///
 /// # Errors

@@ -1,9 +1,12 @@
 //! Compares configuration values, and separates reloadable ones from those that need a restart.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{anyhow, bail};
-use broker_config::{Changes, Effective, LoadError, Loaded, Origin, is_at_or_below, is_reloadable};
+use broker_config::{
+    Changes, Effective, LoadError, Loaded, Origin, is_at_or_below, is_for_new_connections,
+    is_reloadable,
+};
 use broker_control::ConfigChange;
 
 /// Keys listed in a message. More: only counted.
@@ -139,6 +142,27 @@ pub(super) fn needs_restart(before: &[Effective], after: &[Effective]) -> Vec<St
     keys
 }
 
+/// Names the changed keys that do not reach connected clients. A list counts as one key. A listener, gateway or zone
+/// that is added or removed has no clients to tell of.
+pub(super) fn for_new_connections(before: &[Effective], after: &[Effective]) -> Option<String> {
+    let [before, after] = [before, after].map(|values| {
+        let mut texts = BTreeMap::<_, Vec<_>>::new();
+        for value in values.iter().filter(|it| is_for_new_connections(&it.path)) {
+            let key = value.path.split('[').next().unwrap_or_default();
+            texts.entry(key).or_default().push(&value.text);
+        }
+        texts
+    });
+    let changed = after
+        .iter()
+        .filter(|(key, texts)| before.get(*key).is_some_and(|it| it != *texts));
+    listed(
+        &changed
+            .map(|(key, _)| (*key).to_owned())
+            .collect::<Vec<_>>(),
+    )
+}
+
 /// Describes the edits to the file that have not been reloaded.
 pub(super) fn pending_edits(applied: &[Effective], on_disk: &[Effective]) -> Option<String> {
     let keys = listed(&differing(applied, on_disk))?;
@@ -180,8 +204,6 @@ fn differing(before: &[Effective], after: &[Effective]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use broker_config::load_changed;
 
     use super::*;
@@ -263,6 +285,28 @@ mod tests {
                 expected,
                 "{key}"
             );
+        }
+    }
+
+    #[test]
+    fn keys_that_do_not_reach_connected_clients_are_named() {
+        let values =
+            |changes: &Changes| load_changed(None, changes, []).expect("it is valid").values;
+        let before = values(&Changes::default());
+        for (key, value, is_named) in [
+            ("mqtt.max_packet_size", "2MB", true),
+            ("mqtt.max_mqueue_len", "7", false),
+            ("store.durability", "relaxed", true),
+            ("authentication", "[{backend = built_in_database}]", true),
+            ("auto_subscribe.topics", "[{topic = a}]", true),
+            ("listeners.tcp.default.mountpoint", "a/", true),
+            ("listeners.tcp.default.max_conn_rate", "1/s", true),
+            ("listeners.tcp.default.messages_rate", "1/s", false),
+            ("listeners.tcp.new.bind", "\"127.0.0.1:0\"", false),
+        ] {
+            let changes = changed(Changes::default(), &change_of(key, Some(value)));
+            let named = for_new_connections(&before, &values(&changes.expect("it can be changed")));
+            assert_eq!(named.as_deref(), is_named.then_some(key));
         }
     }
 

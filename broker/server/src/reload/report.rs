@@ -11,6 +11,8 @@ pub(super) struct Report {
     pub(super) notes: Vec<String>,
     /// Keys that need a restart.
     pub(super) needs_restart: Vec<String>,
+    /// The changed keys that do not reach connected clients.
+    pub(super) for_new_connections: Option<String>,
     /// A note about edits to the file that have not been reloaded.
     pub(super) pending_edits: Option<String>,
     /// Whether this only describes what would happen.
@@ -39,6 +41,9 @@ impl core::fmt::Display for Report {
         match &*self.changed {
             [] => f.write_str("configuration accepted, listeners unchanged")?,
             names => write!(f, "changed: {}", names.join(", "))?,
+        }
+        if let Some(keys) = &self.for_new_connections {
+            write!(f, "; applies only to new connections: {keys}")?;
         }
         if !self.needs_restart.is_empty() {
             write!(

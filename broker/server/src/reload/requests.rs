@@ -6,6 +6,7 @@ use broker_control::{ConfigAction, Control};
 use tracing::{info, warn};
 
 use super::{Reload, Report};
+use crate::file_watch::{FileWatch, Problem};
 use crate::{environment, service};
 
 fn text(report: anyhow::Result<Report>) -> Result<String, String> {
@@ -23,6 +24,7 @@ impl Reload {
     ) -> Result<String, String> {
         // Like a start, these take what the cluster has committed or the files say, which may revoke access.
         self.is_budgeted = !matches!(action, ConfigAction::Apply(_) | ConfigAction::Read);
+        let is_reload = matches!(action, ConfigAction::Read);
         let report = match action {
             ConfigAction::Apply(config) => {
                 return text(Box::pin(self.apply_shared(&config, control)).await);
@@ -62,7 +64,11 @@ impl Reload {
             ConfigAction::Read => self.begin_reload().reload(control).await,
             ConfigAction::Restart(name) => self.begin_reload().restart(&name, control).await,
         };
-        let outcome = text(report);
+        let unusable = self.unusable_certificates();
+        let outcome = text(report.map(|mut report| {
+            report.notes.extend(unusable.iter().cloned());
+            report
+        }));
         match &outcome {
             Ok(report) => {
                 info!(code = "config_read", report, "Configuration reloaded");
@@ -76,7 +82,25 @@ impl Reload {
                 service::ready(&format!("The configuration can't be applied: {reason}"));
             }
         }
+        // The rest has been applied, because it may revoke access.
+        if is_reload && outcome.is_ok() && !unusable.is_empty() {
+            let unusable = unusable.join("; ");
+            return Err(format!(
+                "{unusable}; the rest of the configuration is applied"
+            ));
+        }
         outcome
+    }
+
+    /// Describes the TLS files whose content on disk is not in force.
+    fn unusable_certificates(&self) -> Vec<String> {
+        let describe = |(owner, files): (&str, &FileWatch)| match files.problem()? {
+            Problem::Unusable(error) => Some(format!(
+                "{owner} keeps its previous certificates and still trusts the same clients: {error}"
+            )),
+            Problem::Changed(_) => None,
+        };
+        self.certificates.files().filter_map(describe).collect()
     }
 
     async fn export(&self) -> anyhow::Result<Export> {

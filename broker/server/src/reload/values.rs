@@ -236,7 +236,8 @@ impl Reload {
             notes.extend(changes::describe_rollback(former, &changes));
         }
         notes.extend(self.check_streams(&loaded.config).await?);
-        let (config, report) = self.reconcile(loaded.config, &loaded.values)?;
+        let (config, mut report) = self.reconcile(loaded.config, &loaded.values)?;
+        notes.append(&mut report.notes);
         self.changed_engine(&config).await?;
         drop_in_background(self.read_access(&config, Reread::IfChanged).await?);
         self.read_keys(&config, Reread::IfChanged)?;

@@ -31,7 +31,8 @@ def test_a_reload_applies_to_new_connections_and_keeps_the_others(broker):
         "rewrite": [{"source_topic": "x/#", "re": "^x/(.+)$", "dest_topic": "y/$1"}],
         "sys_topics.sys_heartbeat_interval": "1s",
     }
-    assert run(broker, "config", "reload") == "configuration accepted, listeners unchanged\n"
+    kept = "applies only to new connections: auto_subscribe.topics, mqtt.max_qos_allowed, rewrite"
+    assert run(broker, "config", "reload") == f"configuration accepted, listeners unchanged; {kept}\n"
     assert run(broker, "config", "get", "mqtt.max_qos_allowed") == "0\n"
     assert "rewrite[0].action = all" in run(broker, "config", "get", "rewrite")
     assert broker.cli("config", "get", "mqtt.max", "--config", str(broker.config_file())).returncode == 1
@@ -45,6 +46,13 @@ def test_a_reload_applies_to_new_connections_and_keeps_the_others(broker):
     assert watcher.message().topic == watcher.message().topic
     old.publish("y/new5", "old", 1)
     assert new.message().payload == b"old"
+
+
+def test_a_new_collector_is_said_not_to_get_the_logs(start):
+    broker = start({"opentelemetry.logs.enable": True, "opentelemetry.endpoint": f"http://{HOST}:{free_port()}"})
+    broker.expect_log("monitoring_down")
+    said = run(broker, "config", "set", "opentelemetry.endpoint", f"http://{HOST}:{free_port()}")
+    assert "logs go to the former collector" in said
 
 
 def test_a_field_of_a_connector_is_read_as_it_is_set(broker):

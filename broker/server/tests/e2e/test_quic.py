@@ -226,7 +226,8 @@ def test_a_listener_comes_and_goes_and_moves_while_its_clients_stay(start):
     clients = []
 
     def change(**keys):
-        assert reload(broker, {f"{PATH}.{key}": value for key, value in keys.items()}) == (200, "changed: quic:default")
+        code, text = reload(broker, {f"{PATH}.{key}": value for key, value in keys.items()})
+        assert (code, text.partition("; applies only to new connections")[0]) == (200, "changed: quic:default")
 
     def all_work(where, refusing=()):
         if where:

@@ -204,6 +204,23 @@ def test_alarms_name_what_is_unapplied_unusable_or_about_to_expire(start, tmp_pa
         client.connect(user="leaver", password="secret")
 
 
+def test_a_reload_with_an_emptied_ca_file_fails_and_applies_the_rest(start, tmp_path):
+    fleet = Fleet(tmp_path)
+    project(tmp_path, users="leaver:$plain$secret\n")
+    broker = start({"authentication": [{"file": str(tmp_path / "users")}]} | fleet.listeners(ssl=free_port()))
+    broker.expect_log("certificates_refused")
+    trusted = Path(fleet.tls["cacertfile"])
+    former = trusted.read_text()
+    trusted.write_text("")
+    project(tmp_path, users="joiner:$plain$secret\n")
+    reload = broker.cli("config", "reload", "--config", str(broker.config_file()))
+    assert reload.returncode == 1 and "ssl:default keeps its previous certificates" in reload.stderr, reload
+    assert admits(broker, "joiner") and not admits(broker, "leaver")
+    assert "warning: ssl:default keeps" in run(broker, "config", "set", "mqtt.max_mqueue_len", "7")
+    trusted.write_text(former)
+    assert "ssl:default" not in run(broker, "config", "reload")
+
+
 def test_bridges_take_rotated_secrets_and_keep_their_messages(start, tmp_path, target):  # noqa: F811
     project(tmp_path, token="old", users="site:$plain$old\n", other="x")
     broker, hub = start(), start(WATCHED | {"authentication": [{"file": str(tmp_path / "users")}]})
