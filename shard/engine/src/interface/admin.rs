@@ -4,6 +4,7 @@ mod clients;
 mod copies;
 mod messages;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use core::time::Duration;
@@ -53,6 +54,13 @@ pub enum AdminQuery {
     Cancel(DelayedId),
     /// List connected and offline sessions. Answered with [`AdminReply::Clients`].
     Clients(PageRequest<ClientFilter>),
+    /// The sessions of at most [`crate::limits::ADMIN_ROWS_MAX`] client IDs. Answered with [`AdminReply::Clients`].
+    ClientsOf(Arc<BTreeSet<Box<str>>>),
+    /// Discard the wills of at most [`crate::limits::ADMIN_ROWS_MAX`] client IDs. Answered with [`AdminReply::Done`].
+    DiscardWills(Arc<BTreeSet<Box<str>>>),
+    /// Like [`Self::End`] for at most [`crate::limits::ADMIN_ROWS_MAX`] client IDs, but their wills and recent disconnects are
+    /// discarded. Answered with [`AdminReply::Done`] once this and all earlier writes of the shard are durable.
+    Remove(Arc<BTreeSet<Box<str>>>),
     /// List the delayed messages after this one. Answered with [`AdminReply::Delayed`].
     Delayed(DelayedId),
     /// The most recent drops and denials of each cause. Answered with [`AdminReply::Drops`].

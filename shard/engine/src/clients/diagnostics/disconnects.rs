@@ -156,6 +156,15 @@ impl Clients {
         }
     }
 
+    /// Makes the ended connections of these clients anonymous. They stay in the ring, which keeps its reader's position.
+    pub(crate) fn forget_disconnects(&mut self, clients: &BTreeSet<Box<str>>) {
+        for entry in &mut self.diagnostics.disconnects.entries {
+            if clients.contains(entry.client()) {
+                entry.id_bytes = 0;
+            }
+        }
+    }
+
     /// Answers an [`ActivityQuery`].
     pub(crate) fn list_activity(
         &mut self,

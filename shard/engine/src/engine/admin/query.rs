@@ -12,6 +12,7 @@ mod slow;
 mod subscriptions;
 mod topics;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shard_session::KeepAlive;
@@ -129,6 +130,9 @@ impl Engine {
             AdminQuery::KeepAlive(client, seconds) => self.set_keep_alive(&client, seconds, now),
             AdminQuery::Cancel(id) => return self.cancel_delayed(request_id, id, out),
             AdminQuery::Clients(request) => AdminReply::Clients(handler.list_clients(&request)),
+            AdminQuery::ClientsOf(ids) => AdminReply::Clients(handler.find_clients(&ids)),
+            AdminQuery::DiscardWills(ids) => self.discard_wills(&ids),
+            AdminQuery::Remove(ids) => return self.remove_clients(request_id, &ids, now, out),
             AdminQuery::Delayed(after) => AdminReply::Delayed(handler.list_delayed(after)),
             AdminQuery::Drops => self.clients.recent_drops(self.info.clock),
             AdminQuery::Gaps(known) => AdminReply::Gaps(self.report_gaps(known)),
@@ -212,6 +216,33 @@ impl Engine {
             self.end_session(key, now, out);
         }
         true
+    }
+
+    fn discard_wills(&mut self, ids: &BTreeSet<Box<str>>) -> AdminReply {
+        for id in ids {
+            if let Some(key) = self.clients.find(id) {
+                self.clients.discard_will(key);
+            }
+        }
+        AdminReply::Done(true)
+    }
+
+    /// Ends sessions without their wills. The reply follows the commit.
+    fn remove_clients(
+        &mut self,
+        request_id: ControlRequestId,
+        ids: &BTreeSet<Box<str>>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<AdminReply> {
+        self.discard_wills(ids);
+        for id in ids {
+            self.end_client(id, now, out);
+        }
+        self.clients.forget_disconnects(ids);
+        self.clients
+            .answer_when_durable(request_id, self.clients.waits_written(), out);
+        None
     }
 
     /// Cancels a delayed message. For a replicated one, the reply follows the commit.

@@ -1,5 +1,7 @@
 //! Looking up and listing clients.
 
+use std::collections::BTreeSet;
+
 use super::{LOOKUP_COST, PageBuilder, QueryHandler, SCAN_COST};
 use crate::clients::{Connection, Session};
 use crate::interface::{
@@ -41,6 +43,16 @@ impl QueryHandler<'_> {
             subscription: 0,
         });
         builder.page
+    }
+
+    pub(super) fn find_clients(&self, ids: &BTreeSet<Box<str>>) -> ListPage<ClientView> {
+        let keys = ids.iter().filter_map(|id| self.clients.find(id));
+        let views = keys.filter_map(|key| Some(self.view(key, self.clients.sessions.get(key)?)));
+        ListPage {
+            rows: views.collect(),
+            skipped: 0,
+            next: None,
+        }
     }
 
     pub(crate) fn connection_of(&self, session: &Session) -> Option<&Connection> {
