@@ -115,6 +115,26 @@ impl AttributeRules {
         chosen.contains(&name)
     }
 
+    /// Whether the user name alone determines a client's tenant.
+    #[must_use]
+    pub fn is_tenant_from_username(&self) -> bool {
+        let mut known = Vec::new();
+        for (name, _) in &self.formulas {
+            let mut definitions = self.formulas.iter().filter(|(defined, _)| defined == name);
+            if definitions.all(|(_, formula)| formula.needs_only_username(&known)) {
+                known.push(&**name);
+            }
+        }
+        known.contains(&self.tenant())
+    }
+
+    /// Whether a user belongs to `tenant`. Meaningful only if [`Self::is_tenant_from_username`].
+    #[must_use]
+    pub fn is_user_of_tenant(&self, username: &str, tenant: &str) -> bool {
+        let attributes = self.compute(&Grant::default(), &AuthRequest::anonymous(), username, None);
+        attributes.find(&self.tenant) == Some(tenant)
+    }
+
     /// Computes the attributes before authentication, from unverified input, for use by
     /// authenticators.
     #[must_use]

@@ -21,6 +21,15 @@ pub(super) struct Inputs<'a> {
     pub(super) attributes: &'a ClientAttributes,
 }
 
+/// One value that a formula reads.
+#[derive(Clone, Copy)]
+enum Input<'a> {
+    Attribute(&'a str),
+    Claim,
+    Property(&'a Property),
+    UserProperty,
+}
+
 /// A formula that yields a string.
 #[derive(Clone, Debug)]
 pub(super) enum Formula {
@@ -132,32 +141,52 @@ impl Formula {
     /// Whether the formula depends on unverified client input, or on one of the `chosen`
     /// attributes.
     pub(super) fn is_client_chosen(&self, chosen: &[&str]) -> bool {
-        let is_chosen = |text: &Self| text.is_client_chosen(chosen);
+        self.reads(&|input| match input {
+            Input::Attribute(name) => chosen.contains(&name),
+            Input::Claim => false,
+            Input::Property(it) => matches!(it, Property::ClientId | Property::Protocol),
+            Input::UserProperty => true,
+        })
+    }
+
+    /// Whether the formula depends only on the user name and on the `known` attributes.
+    pub(super) fn needs_only_username(&self, known: &[&str]) -> bool {
+        !self.reads(&|input| match input {
+            Input::Attribute(name) => !known.contains(&name),
+            Input::Property(it) => !matches!(it, Property::Username),
+            Input::Claim | Input::UserProperty => true,
+        })
+    }
+
+    /// Whether the formula reads an input that `selects` accepts.
+    fn reads(&self, selects: &dyn Fn(Input<'_>) -> bool) -> bool {
+        let reads = |text: &Self| text.reads(selects);
         match self {
-            Self::Attribute(name) => chosen.contains(&&**name),
-            Self::Claim(_) | Self::Literal(_) => false,
-            Self::Coalesce(formulas) | Self::Concat(formulas) => formulas.iter().any(is_chosen),
+            Self::Attribute(name) => selects(Input::Attribute(name)),
+            Self::Claim(_) => selects(Input::Claim),
+            Self::Literal(_) => false,
+            Self::Coalesce(formulas) | Self::Concat(formulas) => formulas.iter().any(reads),
             Self::Hash(_, text)
             | Self::Lower(text)
             | Self::Substring(text, ..)
             | Self::Trim(text)
             | Self::Upper(text)
-            | Self::StripPrefix(text, _) => is_chosen(text),
+            | Self::StripPrefix(text, _) => reads(text),
             Self::Nth(_, list) => {
                 let (List::Captures(text, _) | List::Split(text, _) | List::Tokens(text, _)) =
                     &**list;
-                is_chosen(text)
+                reads(text)
             }
             Self::If(choice) => {
                 let (condition, one, other) = &**choice;
                 let decides = match condition {
-                    Condition::Matches(text, _) | Condition::Exists(text) => is_chosen(text),
-                    Condition::Equal(left, right) => is_chosen(left) || is_chosen(right),
+                    Condition::Matches(text, _) | Condition::Exists(text) => reads(text),
+                    Condition::Equal(left, right) => reads(left) || reads(right),
                 };
-                decides || is_chosen(one) || is_chosen(other)
+                decides || reads(one) || reads(other)
             }
-            Self::Property(property) => matches!(property, Property::ClientId | Property::Protocol),
-            Self::UserProperty(_) => true,
+            Self::Property(property) => selects(Input::Property(property)),
+            Self::UserProperty(_) => selects(Input::UserProperty),
         }
     }
 }

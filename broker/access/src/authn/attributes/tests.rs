@@ -248,3 +248,25 @@ fn unverified_input_is_detected_anywhere_in_a_formula() {
         assert_eq!(rules.is_client_chosen("tenant"), is_chosen, "{expression}");
     }
 }
+
+#[test]
+fn a_users_tenant_is_known_only_if_nothing_else_decides_it() {
+    for (expression, is_known) in [
+        ("nth(1, tokens(username, '-'))", true),
+        ("nth(1, tokens(client_attrs.name, '-'))", true),
+        ("coalesce(client_attrs.site, 'acme')", false),
+        ("coalesce(client_attrs.of_backend, 'acme')", false),
+        ("iif(str_eq(peerhost, '10.0.0.1'), 'globex', 'acme')", false),
+    ] {
+        let mut rules = AttributeRules::default();
+        rules.add("name", "lower(username)").expect("valid");
+        rules.add("site", "listener").expect("valid");
+        rules.add("tenant", expression).expect("valid");
+        rules.set_tenant("tenant");
+        assert_eq!(rules.is_tenant_from_username(), is_known, "{expression}");
+        if is_known {
+            assert!(rules.is_user_of_tenant("acme-1", "acme"));
+            assert!(!rules.is_user_of_tenant("acme2-1", "acme"));
+        }
+    }
+}
