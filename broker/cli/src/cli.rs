@@ -33,7 +33,7 @@ pub use bridges::{
 pub use config::{ConfigCommand, ConfigExportArguments};
 pub use cutover::{CutoverArguments, CutoverCommand};
 pub use dashboard::DashboardCommand;
-pub use devices::{DevicesCommand, EnrolArguments};
+pub use devices::{DevicesCommand, EnrolArguments, RemoveArguments};
 pub use gateways::{GatewayCommand, GatewaysArguments, OneGateway};
 pub use messages::{RequestArguments, SubscribeArguments};
 pub use migrate::{ImportArguments, MigrateArguments, OtherBroker};
@@ -97,7 +97,7 @@ pub enum Command {
     /// Describe this command line.
     #[command(flatten)]
     Describe(DescribeCommand),
-    /// Enrol and revoke devices, and see when they were last online
+    /// Enrol, revoke and remove devices, and see when they were last online
     #[command(subcommand)]
     Devices(DevicesCommand),
     /// List the gateways of a running broker, or manage one

@@ -1,6 +1,7 @@
 //! `skein devices`: the enrolled devices of a running broker.
 
 mod enrol;
+mod remove;
 
 use std::io::{self, Write};
 
@@ -59,6 +60,10 @@ fn run(
             query.add("prefix", prefix.as_deref());
             let options = (limit.unwrap_or(usize::MAX), broker.json);
             list(&Broker::of(broker, environment)?, &query, options, out)
+        }
+        DevicesCommand::Remove(arguments) => {
+            let broker = Broker::of(&arguments.broker, environment)?;
+            remove::remove(&broker, arguments, out, errors)
         }
         DevicesCommand::Revoke { id, broker } => {
             let path = format!("{PATH}/{}/revoke", encoded(id));

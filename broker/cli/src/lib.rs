@@ -63,7 +63,7 @@ pub use cli::{BridgeCommand, BridgeFile, BridgeId, BridgesCommand};
 pub use cli::{ConfigExportArguments, RequestArguments, SubscribeArguments};
 pub use cli::{CutoverArguments, CutoverCommand};
 pub use cli::{DashboardCommand, DemoArguments};
-pub use cli::{DevicesCommand, EnrolArguments};
+pub use cli::{DevicesCommand, EnrolArguments, RemoveArguments};
 pub use cli::{ImportArguments, MigrateArguments, OtherBroker};
 pub use cli::{NewRule, RuleEngineCommand, RuleSample};
 pub use cli::{OnePlugin, PluginsCommand};

@@ -11,6 +11,7 @@ pub use self::configuration::{
     ChangeError, Changed, NodeFailure, NodeHistory, changes_of, values_of,
 };
 pub use self::handle::{Authenticated, BrokerHandle, Guard};
+pub use self::handle::{OfflineSession, Removal, SessionCounts, Sessions, Sightings};
 pub use self::log_level::LogLevels;
 pub use self::reload::{ConfigAction, ConfigChange, ReloadRequest, SharedConfig};
 pub(crate) use self::state::{Components, Shared};

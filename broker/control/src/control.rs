@@ -317,7 +317,8 @@ impl Control {
         let initial =
             configuration::initial_state(self.shared.configuration.data_dir.clone()).await;
         let routes = configuration::routes(Arc::clone(&self.shared), self.router.clone());
-        let routes = routes.merge(self.broker().presence_route());
+        let routes = routes.merge(self.broker().presence_routes());
+        let routes = routes.merge(self.broker().removal_route());
         let store = self.shared.store.clone();
         let cluster = Cluster::start(start, ports, store, access, initial, routes).await?;
         tokio::spawn(configuration::follow(

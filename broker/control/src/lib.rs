@@ -41,6 +41,7 @@ pub use admin::{
     LogLevels, MetricsSource, NodeFailure, NodeHistory, OutcomesSource, ReloadRequest,
     SharedConfig, changes_of, values_of,
 };
+pub use admin::{OfflineSession, Removal, SessionCounts, Sessions, Sightings};
 pub use backup::{
     Archive, ArchiveError, Checkpoint, CheckpointError, Checkpoints, PendingRestore,
     restore_scheduled_archive,

@@ -4,7 +4,6 @@ pub(crate) mod import;
 pub(crate) mod messages;
 pub(crate) mod presence;
 mod query;
-mod queue_lengths;
 pub(crate) mod refusals;
 pub(crate) mod slow;
 mod stored;
@@ -298,7 +297,7 @@ pub(crate) async fn list_clients(
 ) -> Result<Json<ClientsPage>, Problem> {
     nodes::check(&broker, query.node.as_deref())?;
     let (mut views, meta) = query.gather(&broker).await?;
-    queue_lengths::measure(&broker, &mut views).await;
+    broker.measure_queues(&mut views).await;
     if query.sort.is_some() {
         views.sort_by_key(|it| core::cmp::Reverse(it.queued));
     }
@@ -385,7 +384,7 @@ pub(crate) async fn find(broker: &BrokerHandle, client: &str) -> Result<ClientVi
     };
     let paging = PageSpec::new(None, None, Some(1))?;
     let (mut views, _) = gather(broker, paging, filter, AdminQuery::Clients, clients).await?;
-    queue_lengths::measure(broker, &mut views).await;
+    broker.measure_queues(&mut views).await;
     views.into_iter().next().ok_or_else(no_client)
 }
 

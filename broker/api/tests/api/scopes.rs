@@ -49,8 +49,9 @@ async fn a_scoped_key_reaches_only_its_routes() {
                 let (status, body) = broker.request(&pair, &method, &path, "!").await;
                 // An MQTT connection can do what several scopes permit.
                 let needs_all = is_account || path == "/api/v5/mqtt/client";
-                // A request publishes and reads, so one scope is not enough.
-                let needs_more = needs_all || path == "/api/v5/request";
+                // A request publishes and reads, and a removal deletes users and messages, so one scope is not enough.
+                let needs_two = ["/api/v5/request", "/api/v5/devices/remove/bulk"];
+                let needs_more = needs_all || needs_two.contains(&path.as_str());
                 let is_open = !needs_more && scope.is_none_or(|scope| scope == known);
                 let context = format!("{method} {path} with {known}: {status} {body}");
                 assert_eq!(status == 403, !is_open, "{context}");

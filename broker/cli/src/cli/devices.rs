@@ -30,6 +30,8 @@ pub enum DevicesCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
+    /// Delete the credentials, sessions, wills, ACL rules and last-seen records of devices, and ban their IDs
+    Remove(RemoveArguments),
     /// Disconnect a device, end its session, and refuse its secret and its certificate from now on
     Revoke {
         /// Device ID
@@ -73,6 +75,33 @@ pub struct EnrolArguments {
     /// Give existing devices and users a new secret, and lift their revocation
     #[arg(long)]
     pub replace: bool,
+    /// The target broker.
+    #[command(flatten)]
+    pub broker: BrokerArguments,
+}
+
+/// The arguments of `skein devices remove`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("devices").required(true).args(["ids", "names", "prefix", "tenant"])))]
+pub struct RemoveArguments {
+    /// Device IDs
+    #[arg(value_name = "ID")]
+    pub ids: Vec<String>,
+    /// File with one device ID per line
+    #[arg(long, value_name = "FILE")]
+    pub names: Option<PathBuf>,
+    /// All enrolled devices whose ID starts with this text
+    #[arg(long)]
+    pub prefix: Option<String>,
+    /// All enrolled devices of this tenant; if tenants are isolated, all its sessions, users and retained messages
+    #[arg(long)]
+    pub tenant: Option<String>,
+    /// Also delete the retained messages that match this filter, in which `${clientid}` stands for each device's ID
+    #[arg(long, value_name = "FILTER")]
+    pub retained: Option<String>,
+    /// Remove them. Without this, the command only shows what it would remove, and exits with 1
+    #[arg(long)]
+    pub yes: bool,
     /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,

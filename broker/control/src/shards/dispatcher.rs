@@ -99,6 +99,7 @@ impl DispatcherHandle {
                 | AdminQuery::Import(..)
                 | AdminQuery::CopyRetained(_)
                 | AdminQuery::CopySession(_)
+                | AdminQuery::Remove(_)
                 | AdminQuery::Subscribe(_)
                 | AdminQuery::Unsubscribe(..)
         );

@@ -99,6 +99,7 @@ impl Recorder {
     /// Continues the scans and reads all disconnects. With a `reason`, open connections are recorded as ended.
     async fn step(&mut self, reason: Option<&'static str>) {
         let (shared, mut samples) = (Arc::clone(&self.shared), Vec::new());
+        let _sampling = self.shared.presence.sampling.lock().await;
         for cursor in &mut self.cursors {
             // In this order, no connection is recorded before the end of the client's previous one.
             cursor.read_connected(&shared, &mut samples).await;

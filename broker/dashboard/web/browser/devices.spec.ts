@@ -44,6 +44,32 @@ test("a departed device is found behind thousands of others, and is revoked and 
   await expect(connect(password)).rejects.toThrow();
 });
 
+test("devices are removed by prefix and one by one, after a preview", async ({ page, broker }) => {
+  await broker.api("POST", "/devices", { ids: ["a1", "a2", "b1", "b2"] });
+  await broker.api("POST", "/publish", { topic: "d/a1/status", payload: "on", qos: 1, retain: true });
+  await open(page, broker, "/devices");
+  const names = page.locator("td:first-child");
+  await button(page, "Remove devices").click();
+  await button(page, "Preview").click();
+  const form = page.getByRole("dialog");
+  await expect(form).toContainText("Enter either");
+  await form.getByLabel("ID prefix").fill("a");
+  await form.getByLabel("Retained messages").fill("d/${clientid}/#");
+  await button(page, "Preview").click();
+  await answer(page, "Remove", "a1, a2", "Cancel");
+  expect((await broker.api("GET", "/devices")).data).toHaveLength(4);
+  await button(page, "Preview").click();
+  await answer(page, "Remove", "Retained messages1");
+  await expect(names).toHaveText(["b1", "b2"]);
+  expect((await broker.api("GET", "/mqtt/retainer/messages?topic=d/%23")).data).toEqual([]);
+
+  await page.getByRole("link", { name: "b1" }).click();
+  await button(page, "Remove").click();
+  await button(page, "Preview").click();
+  await answer(page, "Remove", "b1");
+  await expect(names).toHaveText(["b2"]);
+});
+
 test("enrolment warns of a lockout if the only authenticator is disabled", async ({ page, broker }) => {
   await broker.api("POST", "/authentication", { mechanism: "jwt", secret: "s".repeat(32), enable: false });
   await open(page, broker, "/devices");

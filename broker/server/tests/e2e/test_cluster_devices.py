@@ -37,3 +37,7 @@ def test_devices_are_shown_and_revoked_from_any_node(start, tmp_path, idle):
     until(lambda: api(nodes[0], "GET", "/clients/stolen")[0] == 404, "its session has ended")
     run(without_session("deleted"), "users", "delete", "deleted", "--disconnect")
     deleted.expect_disconnect(ADMINISTRATIVE_ACTION)
+    owner = api(nodes[0], "GET", "/clients/left")[1]["node"]
+    other = next(node for node in nodes if node.settings["node.name"] != owner)
+    run(other, "users", "delete", "left", "--disconnect")
+    assert api(other, "GET", "/clients/left")[0] == 404

@@ -1,6 +1,7 @@
-"""Enrolled devices: bound client IDs, last seen, paging and revocation."""
+"""Enrolled devices: bound client IDs, last seen, paging, revocation and removal."""
 
 import csv
+import json
 import signal
 
 import pytest
@@ -9,12 +10,15 @@ import transports
 import wire
 from broker import HOST, free_port, until
 from raw import RawClient
+from replicated import PERSISTENT
 from test_api import api, run
 from test_files import imported
 from test_managed import ADMINISTRATIVE_ACTION, BAD_USER_NAME_OR_PASSWORD, BANNED, USERS
 
 pytestmark = pytest.mark.skein
 GENERATE = USERS.replace("/users", "/generate_users")
+REMOVE = "/devices/remove/bulk"
+RULES = "/authorization/sources/built_in_database/rules"
 
 
 def enrol(broker, *ids, replace=False):
@@ -159,6 +163,10 @@ def test_a_revoked_device_is_refused_with_its_secret_and_its_certificate(start, 
     run(broker, "devices", "revoke", name)
     assert api(broker, "DELETE", "/banned")[0] == 200
     assert connack(broker, new) == BAD_USER_NAME_OR_PASSWORD
+    client = by_certificate(0)
+    run(broker, "devices", "remove", name, "--yes")
+    client.expect_disconnect(ADMINISTRATIVE_ACTION)
+    by_certificate(BANNED)
 
 
 @pytest.mark.parametrize("key", ["username", "clientid"])
@@ -213,3 +221,121 @@ def test_factory_passwords_are_imported_as_devices(broker):
     ran = imported(broker, "users", table, "--devices")
     assert ran.returncode == 1 and "`m1` is revoked" in ran.stderr, ran
     assert connack(broker, login) == BANNED
+
+
+def retained(broker):
+    return sorted(it["topic"] for it in api(broker, "GET", "/mqtt/retainer/messages")[1]["data"])
+
+
+def sessions(broker):
+    return sorted(it["clientid"] for it in api(broker, "GET", "/clients")[1]["data"])
+
+
+def with_state(broker, login, topic, delay_s=0):
+    """A connected device with a stored session, a retained status and a retained will."""
+    will = wire.Will(f"{topic}/status", qos=1, retain=True, props={"will_delay": delay_s})
+    client = broker.client(**login, **PERSISTENT, will=will)
+    client.subscribe((f"{topic}/commands", 1))
+    client.publish(f"{topic}/status", b"on", qos=1, retain=True)
+    return client
+
+
+def leave(broker, client, name):
+    client.close()
+    until(lambda: not api(broker, "GET", f"/clients/{name}")[1]["connected"], f"{name} is offline")
+
+
+@pytest.mark.config(
+    {"node.shards": 2, "authorization": {"no_match": "allow", "sources": [{"type": "built_in_database"}]}}
+)
+def test_removed_devices_leave_nothing_to_the_next_owner(broker):
+    logins = dict(zip(["a", "a-off", "b"], enrol(broker, "a", "a-off", "b"), strict=True))
+    service = broker.client("a-service", **ordinary_user(broker, "a-service"))
+    clients = {name: with_state(broker, login, f"d/{name}", 600 * (name != "a")) for name, login in logins.items()}
+    leave(broker, clients["a-off"], "a-off")
+    service.publish("d/a-off/commands", b"for the first owner", qos=1)
+    service.subscribe(("d/+/status", 0))
+    assert service.payloads(3) == [b"on"] * 3
+    rules = [{"topic": "x", "action": "all", "permission": "deny"}]
+    assert api(broker, "POST", f"{RULES}/users", [{"username": it, "rules": rules} for it in logins])[0] == 200
+    assert api(broker, "POST", f"{RULES}/clients", [{"clientid": "a", "rules": rules}])[0] == 200
+    until(lambda: any(b"a-off" in it.read_bytes() for it in broker.folder.glob("**/presence/*.log")), "it is recorded")
+
+    command = ("devices", "remove", "--prefix", "a", "--retained", "d/${clientid}/#", "--json")
+    preview = broker.cli(*command, "--config", str(broker.config_file()))
+    expected = {"devices": 2, "names": ["a", "a-off"], "credentials": 2, "sessions": 2, "connected": 1}
+    expected |= {"queued_messages": 1, "acl_rules": 3, "retained_messages": 2}
+    assert (preview.returncode, json.loads(preview.stdout)) == (1, expected) and "--yes" in preview.stderr
+    assert json.loads(run(broker, *command, "--yes")) == expected
+    clients["a"].expect_disconnect(ADMINISTRATIVE_ACTION)
+    api(broker, "POST", "/publish", {"topic": "d/last/status", "payload": "no will came first"})
+    assert service.payloads(1) == [b"no will came first"]
+    assert not any(json.loads(run(broker, *command, "--yes")).values())
+
+    broker.kill()
+    broker.start()
+    assert (listed(broker), sessions(broker), retained(broker)) == (["b"], ["b"], ["d/b/status"])
+    assert [it["username"] for it in api(broker, "GET", f"{RULES}/users")[1]["data"]] == ["b"]
+    assert api(broker, "GET", f"{RULES}/clients")[1]["data"] == []
+    assert connack(broker, logins["a"]) == BANNED
+    [new] = enrol(broker, "a-off", replace=True)
+    assert reaches(broker, "a-off", "never_connected") is None
+    assert not broker.client(**new, **PERSISTENT).resumed
+
+
+def test_a_deleted_device_loses_its_offline_session_and_its_will(broker):
+    leave(broker, with_state(broker, enrol(broker, "m")[0], "d/m", 600), "m")
+    run(broker, "users", "delete", "m", "--disconnect")
+    enrol(broker, "m")
+    assert (sessions(broker), reaches(broker, "m", "never_connected")) == ([], None)
+    assert api(broker, "GET", "/mqtt/retainer/message/d%2Fm%2Fstatus")[1]["payload"] == "b24="
+
+
+def test_a_removal_spans_batches_and_refuses_unclear_selections(broker):
+    ids = [f"m{number}" for number in range(2100)]
+    enrol(broker, *ids, "other")
+    ordinary_user(broker, "service")
+    for body, why in [
+        ({}, "exactly one"),
+        ({"prefix": ""}, "exactly one"),
+        ({"prefix": "m", "ids": ["other"]}, "exactly one"),
+        ({"ids": ["other", "service"]}, "ordinary user"),
+        ({"ids": ["#"]}, "topic level"),
+        ({"tenant": "acme"}, "by ID or prefix"),
+        ({"prefix": "m", "retained": "d/${id}/#"}, "placeholders"),
+        ({"prefix": "m", "retained": "#/${clientid}"}, "`retained`"),
+    ]:
+        status, answer = api(broker, "POST", REMOVE, body)
+        assert status == 400 and why in answer["message"], body
+    assert api(broker, "POST", f"{REMOVE}?dryrun=true", {"prefix": "m"})[0] == 400
+    (broker.folder / "ids").write_text("\n".join(ids[:1050]))
+    assert "Credentials:        1050\n" in run(broker, "devices", "remove", "--names", "ids", "--yes")
+    answer = api(broker, "POST", REMOVE, {"prefix": "m"})[1]
+    assert (answer["credentials"], len(answer["names"]), listed(broker)) == (1050, 20, ["other"])
+
+
+@pytest.mark.parametrize("isolate", [False, True])
+def test_removing_a_tenant_spares_the_others(start, isolate):
+    attribute = {"set_as_attr": "tenant", "expression": "nth(1, tokens(username, '-'))"}
+    settings = {"node.shards": 2, "tenants.attribute": "tenant", "tenants.isolate": isolate}
+    broker = start(
+        settings | {"authentication": [{"backend": "built_in_database"}], "mqtt.client_attrs_init": [attribute]}
+    )
+    names = ["a.b-1", "axb-1"]
+    if isolate:
+        logins = [ordinary_user(broker, name) | {"client_id": "x-tenant:a.b:1"} for name in names]
+        for body in {"prefix": "a"}, {"ids": ["dev"]}, {"tenant": "a.b", "retained": "${clientid}"}, {"tenant": "#"}:
+            assert api(broker, "POST", REMOVE, body)[0] == 400, body
+    else:
+        logins = enrol(broker, *names)
+    removed, spared = (with_state(broker, login, login["user"]) for login in logins)
+    body = {"tenant": "a.b"} | ({} if isolate else {"retained": "${username}/#"})
+    answer = api(broker, "POST", REMOVE, body)[1]
+    assert (answer["names"], answer["sessions"], answer["retained_messages"]) == (["a.b-1"], 1, 1)
+    removed.expect_disconnect(ADMINISTRATIVE_ACTION)
+    assert spared.publish("t", qos=1).code < 0x80
+    assert sessions(broker) == ["tenant:axb:x-tenant:a.b:1" if isolate else "axb-1"]
+    assert retained(broker) == ["tenants/axb/axb-1/status" if isolate else "axb-1/status"]
+    assert [it["user_id"] for it in api(broker, "GET", USERS)[1]["data"]] == ["axb-1"]
+    if isolate:
+        assert connack(broker, ordinary_user(broker, "a.b-2") | {"client_id": "new"}) == BANNED

@@ -2,13 +2,14 @@
 
 pub(crate) mod enrol;
 pub(crate) mod import;
+pub(crate) mod remove;
 pub(crate) mod revoke;
 
 use core::time::Duration;
 use std::io;
 
 use axum::Json;
-use broker_access::BannedBy;
+use broker_access::{BannedBy, User};
 use broker_config::value::Interval;
 use broker_control::{BrokerHandle, UserStore, wall_time};
 use serde::{Deserialize, Serialize};
@@ -31,7 +32,7 @@ pub(crate) struct Device {
     clientid: Box<str>,
     state: DeviceState,
     revoked_at: Option<String>,
-    /// Null if no node has seen it
+    /// Null if no node has seen it, and it has no session
     presence: Option<PresenceView>,
     #[serde(skip)]
     offline_for: Option<Duration>,
@@ -147,42 +148,57 @@ type Scanned = (Vec<Box<str>>, Option<Box<str>>);
 
 /// Finds the devices with `prefix` among the next users after the name `after`.
 fn scan(users: &UserStore, prefix: &str, after: &str) -> io::Result<Scanned> {
-    let mut found = Vec::new();
-    if after < prefix {
-        found.extend(users.find(prefix)?.map(|user| (Box::from(prefix), user)));
-    }
-    found.extend(users.list(Some(after.max(prefix)), SCAN_MAX - found.len())?);
-    found.retain(|(name, _)| name.starts_with(prefix));
+    let mut found = users_with_prefix(users, prefix, after, SCAN_MAX)?;
     let next = found.get(SCAN_MAX - 1).map(|(name, _)| name.clone());
     found.retain(|(_, user)| user.password.is_for_device());
     Ok((found.into_iter().map(|(name, _)| name).collect(), next))
 }
 
+/// Up to `limit` users whose name starts with `prefix`, after the name `after`.
+fn users_with_prefix(
+    users: &UserStore,
+    prefix: &str,
+    after: &str,
+    limit: usize,
+) -> io::Result<Vec<(Box<str>, User)>> {
+    let mut found = Vec::new();
+    if after < prefix {
+        found.extend(users.find(prefix)?.map(|user| (Box::from(prefix), user)));
+    }
+    found.extend(users.list(Some(after.max(prefix)), limit - found.len())?);
+    found.retain(|(name, _)| name.starts_with(prefix));
+    Ok(found)
+}
+
 /// Adds what all nodes know about the devices.
 async fn describe(broker: &BrokerHandle, ids: Vec<Box<str>>) -> Result<Vec<Device>, Problem> {
-    let (mut found, failed) = broker.presence(&ids).await.map_err(|error| {
+    let mut found = broker.presence(&ids).await.map_err(|error| {
         Problem::unavailable(format!("the state of the devices can't be read: {error}"))
     })?;
-    let (is_complete, now) = (failed.is_empty(), wall_time().0);
-    cluster::report(failed);
+    let (is_complete, now) = (found.failed.is_empty(), wall_time().0);
+    cluster::report(found.failed);
     let devices = ids.into_iter().map(|clientid| {
-        let presence = found.remove(&clientid);
+        let presence = found.presence.remove(&clientid);
+        let session = found.sessions.remove(&clientid);
         let revoked_at = revoke::revoked_at(broker, BannedBy::ClientId, &clientid);
         let state = match &presence {
             _ if revoked_at.is_some() => DeviceState::Revoked,
             Some(presence) if presence.is_connected => DeviceState::Online,
             Some(_) => DeviceState::Offline,
+            None if session.is_some() => DeviceState::Offline,
             None if is_complete => DeviceState::NeverConnected,
             None => DeviceState::Unknown,
         };
-        let offline = presence.as_ref().filter(|_| state == DeviceState::Offline);
+        let seen_at = presence.as_ref().map(|it| it.last.seen_at);
+        let seen_at = seen_at.or_else(|| session.as_ref().map(|it| it.disconnected_at));
         Device {
             clientid,
             state,
             revoked_at: revoked_at.map(time::text),
-            offline_for: offline
-                .map(|it| Duration::from_millis(now.saturating_sub(it.last.seen_at))),
-            presence: presence.map(Into::into),
+            offline_for: seen_at
+                .filter(|_| state == DeviceState::Offline)
+                .map(|at| Duration::from_millis(now.saturating_sub(at))),
+            presence: presence.map(Into::into).or_else(|| session.map(Into::into)),
         }
     });
     Ok(devices.collect())

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use shard_engine::{AdminQuery, ClientFilter};
 use utoipa::{IntoParams, ToSchema};
 
+use super::devices::remove;
 use crate::request::{
     AuditNames, Audited, Body, ErrorCode, NamesQuery, PageMeta, PageSpec, Parameters, PathParams,
     Problem, apply_on_owner, gather, page_by_name, run_blocking, search_by_name,
@@ -113,7 +114,8 @@ pub(crate) struct UsersFilter {
 #[derive(Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct DeleteOptions {
-    /// Also disconnect the user's clients and end their sessions, on every node. This works for a user that is deleted already
+    /// Also disconnect the user's clients and end their sessions, on every node. This works for a user that is deleted already.
+    /// An enrolled device also loses its offline session, its will and its last-seen record
     disconnect: Option<bool>,
 }
 
@@ -320,14 +322,19 @@ pub(crate) async fn delete_user(
     Parameters(options): Parameters<DeleteOptions>,
 ) -> Result<StatusCode, Problem> {
     let ((users, _), name) = (users(&broker, &id).await?, user_id.clone());
-    let mut is_found = run_blocking(move || {
+    let (mut is_found, is_device) = run_blocking(move || {
+        let mut is_device = false;
         let removed = users.update(&name, |existing| {
-            existing.map(|_| UserChange::Remove(name.as_str().into()))
+            is_device = existing?.password.is_for_device();
+            Some(UserChange::Remove(name.as_str().into()))
         });
-        removed.map_err(|error| write_error(&error))
+        Ok((removed.map_err(|error| write_error(&error))?, is_device))
     })
     .await?;
     if options.disconnect == Some(true) {
+        if is_device {
+            remove::end_session(&broker, &user_id).await?;
+        }
         is_found |= disconnect(&broker, &user_id).await?;
     }
     is_found

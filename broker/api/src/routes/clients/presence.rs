@@ -1,6 +1,6 @@
 //! When a client was last seen, as the API shows it.
 
-use broker_control::Presence;
+use broker_control::{OfflineSession, Presence};
 use serde::Serialize;
 use shard_engine::Cause;
 use store_model::UnixMillis;
@@ -15,8 +15,10 @@ pub(crate) struct PresenceView {
     connected: bool,
     /// The node that has or had its session
     node: String,
-    ip_address: String,
-    connected_at: String,
+    /// Null if only the session of a device is known, because the node that saw it was replaced
+    ip_address: Option<String>,
+    /// Null in the same case
+    connected_at: Option<String>,
     /// When the connection ended, or else was last known to be open
     last_seen_at: String,
     /// Only for enrolled devices. It is sampled, and can be 10 seconds late, or more on a node with over 50000 connections
@@ -34,12 +36,27 @@ impl From<Presence> for PresenceView {
         Self {
             connected: presence.is_connected,
             node: presence.node,
-            ip_address: last.address.to_string(),
-            connected_at: text(last.connected_at),
+            ip_address: Some(last.address.to_string()),
+            connected_at: Some(text(last.connected_at)),
             last_seen_at: text(last.seen_at),
             last_publish_at: last.published_at.map(text),
             reason_message: reason.as_deref().map(describe),
             reason,
+        }
+    }
+}
+
+impl From<OfflineSession> for PresenceView {
+    fn from(session: OfflineSession) -> Self {
+        Self {
+            connected: false,
+            node: session.node,
+            ip_address: None,
+            connected_at: None,
+            last_seen_at: time::text(UnixMillis(session.disconnected_at)),
+            last_publish_at: None,
+            reason: Some("unknown".into()),
+            reason_message: Some(describe("unknown")),
         }
     }
 }

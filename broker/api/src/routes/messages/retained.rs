@@ -258,12 +258,33 @@ pub(crate) async fn delete_matching(
     broker: BrokerHandle,
     Parameters(query): Parameters<DeleteQuery>,
 ) -> Result<Json<DeletedCount>, Problem> {
-    let (filter, mut count) = (parse_filter(&query.topic)?, 0);
+    let count = sweep(&broker, &parse_filter(&query.topic)?, Sweep::Delete).await?;
+    Ok(Json(DeletedCount { count }))
+}
+
+/// What [`sweep`] does with each message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sweep {
+    Count,
+    Delete,
+}
+
+/// Counts or deletes the retained messages that match `filter`, and returns their number.
+pub(crate) async fn sweep(
+    broker: &BrokerHandle,
+    filter: &TopicFilter,
+    action: Sweep,
+) -> Result<u64, Problem> {
+    let mut count = 0;
     for shard in broker.shards() {
         let mut after = None;
         loop {
-            let batch = read_batch(&broker, shard, filter.clone(), after).await?;
+            let batch = read_batch(broker, shard, filter.clone(), after).await?;
             for view in batch.rows {
+                if action == Sweep::Count {
+                    count += 1;
+                    continue;
+                }
                 let topic = parse_topic(view.message.topic().as_str())?;
                 match broker
                     .query_shard(shard, AdminQuery::DeleteRetained(topic))
@@ -279,5 +300,5 @@ pub(crate) async fn delete_matching(
             }
         }
     }
-    Ok(Json(DeletedCount { count }))
+    Ok(count)
 }

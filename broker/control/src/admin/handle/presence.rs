@@ -6,66 +6,76 @@ use std::io;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::{Body, Bytes, to_bytes};
-use axum::routing::post;
 use futures_util::future::join_all;
-use hyper::Request;
+use serde::{Deserialize, Serialize};
 use shard_engine::ActivityQuery;
 use shard_engine::limits::ADMIN_ROWS_MAX;
-use tokio::time::timeout;
 
 use super::BrokerHandle;
+use super::peers::{self, Peers};
 use crate::admin::configuration::NodeFailure;
-use crate::cluster::{MemberState, MemberView};
 use crate::monitoring::{LastSeen, Presence};
 
-/// The route between nodes. It takes a JSON array of client IDs, and returns an [`Answer`].
-const PATH: &str = "/node/presence";
+/// The routes between nodes. Each takes an array of client IDs, and answers by client ID.
+const PRESENCE_PATH: &str = "/node/presence";
+const SESSIONS_PATH: &str = "/node/offline_sessions";
 
 /// How long another node may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Size of another node's answer. Full: the node is reported as failed.
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+type ByClient<T = Presence> = BTreeMap<Box<str>, T>;
 
-type ByClient = BTreeMap<Box<str>, Presence>;
+/// What all nodes know about some clients.
+#[derive(Debug)]
+pub struct Sightings {
+    /// The clients that a node has seen.
+    pub presence: ByClient,
+    /// The sessions of the others. A session is replicated, so it outlives the node that saw its client.
+    pub sessions: ByClient<OfflineSession>,
+    /// The nodes that did not answer.
+    pub failed: Vec<NodeFailure>,
+}
 
-type Answer = Result<ByClient, String>;
+/// A session without a connection.
+#[derive(Debug, Deserialize, Serialize)]
+pub struct OfflineSession {
+    /// The node that has it.
+    pub node: String,
+    /// When its last connection ended, in Unix milliseconds.
+    pub disconnected_at: u64,
+}
 
 impl BrokerHandle {
-    /// What all nodes know about up to 5,000 clients, and the other nodes that did not answer.
+    /// What all nodes know about up to 5,000 clients.
     ///
     /// # Errors
     ///
     /// As for [`Self::local_presence`].
-    pub async fn presence(&self, clients: &[Box<str>]) -> io::Result<(ByClient, Vec<NodeFailure>)> {
-        let view = self.cluster().filter(|view| !view.has_left);
-        let mut members = view.map(|view| view.members).unwrap_or_default();
-        members.retain(MemberView::is_expected);
-        let mut pending = Vec::new();
-        for member in &members {
-            pending.push(timeout(
-                ANSWER_TIMEOUT,
-                self.remote_presence(member, clients),
-            ));
+    pub async fn presence(&self, clients: &[Box<str>]) -> io::Result<Sightings> {
+        let mut peers = Peers::of(self);
+        let (own, answers) = tokio::join!(
+            self.local_presence(clients),
+            peers.ask::<ByClient>(PRESENCE_PATH, clients, ANSWER_TIMEOUT)
+        );
+        let mut presence = own?;
+        for (client, other) in answers.into_iter().flatten() {
+            let known = presence.entry(client).and_modify(|it| it.merge(&other));
+            known.or_insert(other);
         }
-        let (own, answers) = tokio::join!(self.local_presence(clients), join_all(pending));
-        let (mut all, mut failed) = (own?, Vec::new());
-        for (member, answer) in members.iter().zip(answers) {
-            match answer.unwrap_or_else(|_| Err("it did not answer in time".to_owned())) {
-                Ok(found) => {
-                    for (client, other) in found {
-                        let known = all.entry(client).and_modify(|it| it.merge(&other));
-                        known.or_insert(other);
-                    }
-                }
-                Err(reason) => {
-                    let node = member.name.to_string();
-                    failed.push(NodeFailure { node, reason });
-                }
-            }
+        // Later failures are not reported: a node before 0.6.0 lacks the second route.
+        let failed = core::mem::take(&mut peers.failed);
+        let mut unseen = clients.to_vec();
+        unseen.retain(|client| !presence.contains_key(client));
+        let mut sessions = self.offline_sessions(&unseen).await?;
+        if !unseen.is_empty() {
+            let answers = peers.ask::<ByClient<_>>(SESSIONS_PATH, &unseen, ANSWER_TIMEOUT);
+            sessions.extend(answers.await.into_iter().flatten());
         }
-        Ok((all, failed))
+        Ok(Sightings {
+            presence,
+            sessions,
+            failed,
+        })
     }
 
     /// What this node knows about `clients`: its stored records, brought up to date by the shards.
@@ -111,31 +121,35 @@ impl BrokerHandle {
         Ok(all.collect())
     }
 
-    /// The route on which this node answers the others.
-    pub(crate) fn presence_route(self) -> Router {
-        let answer = move |body: Bytes| async move {
-            let found = async {
-                let clients: Vec<Box<str>> = serde_json::from_slice(&body)?;
-                self.local_presence(&clients).await
+    async fn offline_sessions(&self, clients: &[Box<str>]) -> io::Result<ByClient<OfflineSession>> {
+        let (views, node) = (self.sessions_of(clients).await?, self.node().name);
+        let offline = views.into_iter().filter_map(|view| {
+            let session = OfflineSession {
+                node: node.clone(),
+                disconnected_at: view.connection.err()?.0,
             };
-            let answer: Answer = found.await.map_err(|error| error.to_string());
-            serde_json::to_vec(&answer).unwrap_or_default()
-        };
-        Router::new().route(PATH, post(answer))
+            Some((view.client.as_str().into(), session))
+        });
+        Ok(offline.collect())
     }
 
-    async fn remote_presence(&self, member: &MemberView, clients: &[Box<str>]) -> Answer {
-        if member.state == MemberState::Down {
-            return Err("it is down".to_owned());
-        }
-        let body = Body::from(serde_json::to_vec(clients).unwrap_or_default());
-        let request = Request::post(PATH)
-            .body(body)
-            .map_err(|error| error.to_string())?;
-        let response = self.send_to_node(member.id, request).await;
-        let body = response.map_err(|error| error.to_string())?.into_body();
-        let bytes = to_bytes(body, ANSWER_BYTES_MAX).await;
-        serde_json::from_slice(&bytes.map_err(|error| error.to_string())?)
-            .map_err(|_| "it does not report devices; it may run an earlier version".to_owned())?
+    /// The routes on which this node answers the others.
+    pub(crate) fn presence_routes(self) -> Router {
+        let broker = self.clone();
+        let presence = |ids: Vec<Box<str>>| async move { broker.local_presence(&ids).await };
+        let sessions = |ids: Vec<Box<str>>| async move { self.offline_sessions(&ids).await };
+        peers::route(PRESENCE_PATH, presence).merge(peers::route(SESSIONS_PATH, sessions))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offline_session_matches_its_sample() {
+        let sample = r#"{"node":"a","disconnected_at":30}"#;
+        let session: OfflineSession = serde_json::from_str(sample).unwrap();
+        assert_eq!(serde_json::to_string(&session).unwrap(), sample);
     }
 }

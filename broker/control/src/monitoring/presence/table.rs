@@ -23,6 +23,8 @@ const REFRESH_MS: u64 = 60_000;
 pub(crate) struct PresenceTable {
     folder: Option<PathBuf>,
     table: Mutex<Option<Arc<KvTable>>>,
+    /// Held from reading samples until they are stored, so that none brings a removed record back.
+    pub(crate) sampling: tokio::sync::Mutex<()>,
 }
 
 impl PresenceTable {
@@ -30,6 +32,7 @@ impl PresenceTable {
         Self {
             folder: data_dir.map(|it| it.join("presence")),
             table: Mutex::default(),
+            sampling: tokio::sync::Mutex::default(),
         }
     }
 
@@ -79,6 +82,16 @@ impl PresenceTable {
         }
         let entries = changes.iter().map(|(key, value)| (*key, Some(&value[..])));
         table.change(entries).map_err(io::Error::other)
+    }
+
+    /// Deletes the records of `clients`. The caller holds [`Self::sampling`].
+    pub(crate) fn remove(&self, clients: &[Box<str>]) -> io::Result<()> {
+        let found = self.read(clients)?;
+        if found.is_empty() {
+            return Ok(());
+        }
+        let entries = found.keys().map(|client| (client.as_bytes(), None));
+        self.open()?.change(entries).map_err(io::Error::other)
     }
 
     fn open(&self) -> io::Result<Arc<KvTable>> {

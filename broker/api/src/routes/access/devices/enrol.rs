@@ -78,7 +78,7 @@ pub(crate) async fn enrol_devices(
         bans.extend(revoked.map(|id| (by, Box::<str>::from(id.as_str()))));
     }
     if let Some((_, id)) = bans.first().filter(|_| !replace) {
-        let message = format!("the device `{id}` is revoked; `replace` enrols it again");
+        let message = format!("the device `{id}` is revoked or removed; `replace` enrols it again");
         return Err(Problem::new(ErrorCode::AlreadyExists, message));
     }
     let authenticator_added = ensure_authenticator(&context).await?;
@@ -127,7 +127,7 @@ pub(super) fn generate(id: &str) -> Result<(DeviceCredentials, UserChange), Prob
     Ok((credentials, UserChange::Set(id.into(), user)))
 }
 
-fn check_ids(ids: &[String]) -> Result<(), String> {
+pub(super) fn check_ids(ids: &[String]) -> Result<(), String> {
     if !(1..=DEVICES_MAX).contains(&ids.len()) {
         return Err(format!("`ids` must have 1 to {DEVICES_MAX} device IDs"));
     }

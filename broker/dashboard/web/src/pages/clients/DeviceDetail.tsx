@@ -1,4 +1,4 @@
-import { KeyRound, ShieldOff } from "lucide-react";
+import { KeyRound, ShieldOff, Trash2 } from "lucide-react";
 import { useNavigate } from "react-router";
 import { url, type Schemas } from "../../api/client";
 import { LIVE, useGet, useLastError } from "../../api/queries";
@@ -14,6 +14,7 @@ import { Why } from "./ClientDetail";
 import { DeviceState, revoke } from "./Devices";
 import { enrolAgain } from "./enrol";
 import { presenceFacts } from "./presenceFacts";
+import { removeDevices } from "./remove";
 import { RequestPanel } from "./RequestPanel";
 import { RuleFailures } from "./RuleFailures";
 
@@ -50,6 +51,13 @@ export function DeviceDetail() {
             <Command label={t("Enrol again")} icon={<KeyRound />} onClick={() => perform(() => enrolAgain(device))} />
           )}
           {isEnrolled && <Command label={t("Revoke")} icon={<ShieldOff />} onClick={() => revoke(clientid)} />}
+          {device && (
+            <Command
+              label={t("Remove")}
+              icon={<Trash2 />}
+              onClick={() => removeDevices({ ids: clientid }, () => void navigate("/devices"))}
+            />
+          )}
         </>
       }
     >

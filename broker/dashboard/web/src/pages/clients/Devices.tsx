@@ -1,5 +1,5 @@
 import { useQuery } from "@tanstack/react-query";
-import { RefreshCw, ShieldOff, Upload } from "lucide-react";
+import { RefreshCw, ShieldOff, Trash2, Upload } from "lucide-react";
 import { Link } from "react-router";
 import { api, url, type Schemas } from "../../api/client";
 import { refresh, SLOW, useGet } from "../../api/queries";
@@ -13,6 +13,7 @@ import { usePaging } from "../../ui/paging";
 import { QueryTable } from "../../ui/Table";
 import { importDevices } from "../access/importUsers";
 import { enrolDevices } from "./enrol";
+import { removeDevices } from "./remove";
 
 type State = Schemas["DeviceState"];
 
@@ -90,6 +91,7 @@ export function Devices() {
         <>
           <Command forViewers label={t("Refresh")} icon={<RefreshCw />} onClick={refresh} />
           <Command label={t("Import")} icon={<Upload />} onClick={importDevices} />
+          <Command label={t("Remove devices")} icon={<Trash2 />} onClick={() => removeDevices({ prefix })} />
           <Add label={t("Enrol devices")} onClick={enrolDevices} />
         </>
       }

@@ -12,7 +12,7 @@ export function presenceFacts(presence: Schemas["Presence"]) {
     [t("Last seen"), presence.connected ? t("Now") : time(presence.last_seen_at)],
     [t("Disconnect reason"), departure && <Explained text={departure} />],
     [t("Last publish"), presence.last_publish_at && time(presence.last_publish_at)],
-    [t("Connected at"), time(presence.connected_at)],
+    [t("Connected at"), presence.connected_at && time(presence.connected_at)],
     [t("IP address"), presence.ip_address],
     [t("Node"), presence.node],
   ];

@@ -1,0 +1,307 @@
+//! Removing devices, with all that the broker keeps under their IDs.
+//!
+//! Users are deleted last, and only if every node has done its part. So a repeated request finds the devices that are left.
+
+mod selection;
+
+use std::io;
+
+use axum::Json;
+use broker_access::RuleScope;
+use broker_control::{
+    BrokerHandle, OnExisting, Removal, RulesChange, SessionCounts, Sessions, UserChange,
+};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use wire_message::{ClientId, TopicFilter};
+
+use self::selection::Selection;
+use crate::auth::Scope;
+use crate::cluster;
+use crate::request::{AuditNames, Audited, Body, ErrorCode, Parameters, Problem, run_blocking};
+use crate::routes::access::acl::unreadable;
+use crate::routes::access::users::{read_error, write_error};
+use crate::routes::context::Context;
+use crate::routes::messages::retained::{Sweep, sweep};
+
+/// Number of names in a response. Full: the others are only counted.
+const NAMES_MAX: usize = 20;
+
+/// The devices to remove: exactly one of `ids`, `prefix` and `tenant`
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DeviceRemoval {
+    /// Up to 10000 device IDs, enrolled or not. With `tenants.isolate`, each is `tenant:NAME:ID`
+    ids: Option<Vec<String>>,
+    /// All enrolled devices whose ID starts with this text
+    prefix: Option<String>,
+    /// All enrolled devices of this tenant. With `tenants.isolate`, all its sessions and built-in users
+    tenant: Option<String>,
+    /// Also delete the retained messages that match this topic filter, in which `${clientid}` stands for each device's ID.
+    /// Default: none, or all of an isolated tenant
+    retained: Option<String>,
+}
+
+/// Options for removing devices
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct RemovalOptions {
+    /// Only report what would be removed
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// What was removed, or would be
+#[derive(Default, Serialize, ToSchema)]
+pub(crate) struct RemovedDevices {
+    /// Number of selected devices, or of an isolated tenant's built-in users
+    devices: usize,
+    /// The first 20 of them
+    names: Vec<String>,
+    /// Those that have a secret or password in the built-in database
+    credentials: usize,
+    /// Sessions, each with its subscriptions and will
+    sessions: usize,
+    /// Those whose client is connected
+    connected: usize,
+    /// Their queued and in-flight messages
+    queued_messages: u64,
+    /// Built-in ACL rules
+    acl_rules: usize,
+    retained_messages: u64,
+}
+
+impl Audited for DeviceRemoval {
+    fn audit(&self, names: &mut AuditNames) {
+        for (kind, value) in [
+            ("prefix", &self.prefix),
+            ("tenant", &self.tenant),
+            ("retained", &self.retained),
+        ] {
+            if let Some(value) = value {
+                names.add(&format!("{kind}:{value}"));
+            }
+        }
+        self.ids.iter().for_each(|ids| ids.audit(names));
+    }
+}
+
+declare!(remove_devices: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
+/// Remove devices by ID, prefix or tenant
+///
+/// Deletes their credentials, sessions with queues and wills, built-in ACL rules and last-seen records on all nodes, and the retained
+/// messages under `retained`. Their IDs stay banned, so that their certificates are refused. A key also needs the scope `connections`.
+/// If the request fails or is interrupted, repeat it.
+#[utoipa::path(post, path = "/devices/remove/bulk", tag = "Devices", params(RemovalOptions), request_body = DeviceRemoval, responses((status = 200, body = RemovedDevices)))]
+pub(crate) async fn remove_devices(
+    context: Context,
+    options: Result<Parameters<RemovalOptions>, Problem>,
+    body: Result<Body<DeviceRemoval>, Problem>,
+) -> Result<Json<RemovedDevices>, Problem> {
+    if !context.caller.scopes.contains(Scope::Connections) {
+        let message = "removing devices also needs the scope `connections`";
+        return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
+    }
+    let (Parameters(RemovalOptions { dry_run }), Body(request)) = (options?, body?);
+    let selection = Selection::new(&context.broker, &request).await?;
+    let retained = Retained::new(request.retained, selection.isolated_tenant())?;
+    let mut remover = Remover {
+        removal: Removal::new(&context.broker),
+        context,
+        is_dry_run: dry_run,
+        report: RemovedDevices::default(),
+    };
+    let result = remover.remove(selection, &retained).await;
+    cluster::report(remover.removal.failed_nodes());
+    result?;
+    if !dry_run && !remover.removal.is_complete() {
+        let message = "the devices are banned, but their removal is incomplete, because a node failed or a partition was unavailable or moving; repeat it";
+        return Err(Problem::unavailable(message));
+    }
+    Ok(Json(remover.report))
+}
+
+/// Deletes the session, the will and the last-seen record of a device whose user is deleted.
+pub(crate) async fn end_session(broker: &BrokerHandle, id: &str) -> Result<(), Problem> {
+    let mut removal = Removal::new(broker);
+    let ended = removal.end(&Sessions::Ids(vec![id.into()])).await;
+    cluster::report(removal.failed_nodes());
+    ended.map_err(|error| failed(&error))
+}
+
+fn failed(error: &io::Error) -> Problem {
+    Problem::unavailable(format!("the removal has stopped: {error}"))
+}
+
+/// The retained messages to delete.
+enum Retained {
+    None,
+    Matching(TopicFilter),
+    /// A filter with placeholders.
+    PerDevice(String),
+}
+
+impl Retained {
+    fn new(filter: Option<String>, isolated_tenant: Option<&str>) -> Result<Self, Problem> {
+        let own = isolated_tenant.map(|tenant| format!("tenants/{tenant}/#"));
+        let Some(text) = filter.or(own) else {
+            return Ok(Self::None);
+        };
+        if !text.contains("${") {
+            return Self::filter(&text, "").map(Self::Matching);
+        }
+        if isolated_tenant.is_some() {
+            let message = "`retained` can have no placeholder for an isolated tenant";
+            return Err(Problem::bad_request(message));
+        }
+        if Self::filter(&text, "id")?.as_str().contains("${") {
+            let message =
+                "`retained` can have only the placeholders for the client ID and the user name";
+            return Err(Problem::bad_request(message));
+        }
+        Ok(Self::PerDevice(text))
+    }
+
+    /// A valid device ID is one topic level without wildcards, so it can't widen the filter.
+    fn filter(template: &str, id: &str) -> Result<TopicFilter, Problem> {
+        let text = template.replace("${username}", "${clientid}");
+        let filter = TopicFilter::try_from(text.replace("${clientid}", id).as_str());
+        filter.map_err(|error| Problem::bad_request(format!("`retained`: {error}")))
+    }
+}
+
+/// One request: it counts all that it finds, and removes it unless it is a dry run.
+struct Remover {
+    context: Context,
+    removal: Removal,
+    is_dry_run: bool,
+    report: RemovedDevices,
+}
+
+impl Remover {
+    async fn remove(
+        &mut self,
+        mut selection: Selection,
+        retained: &Retained,
+    ) -> Result<(), Problem> {
+        let (broker, is_isolated) = (self.context.broker.clone(), selection.is_isolated);
+        let tenant = selection.isolated_tenant().map(Box::from);
+        let is_by_id = tenant.is_none();
+        if let Some(tenant) = tenant {
+            self.remove_sessions(&Sessions::Tenant(tenant)).await?;
+        }
+        while let Some(names) = selection.next_batch(&broker).await? {
+            self.report.devices += names.len();
+            let listed = names.iter().take(NAMES_MAX - self.report.names.len());
+            self.report.names.extend(listed.map(ToString::to_string));
+            if is_by_id {
+                self.remove_sessions(&Sessions::Ids(names.clone())).await?;
+            }
+            if let Retained::PerDevice(template) = retained {
+                let filters = names.iter().map(|id| {
+                    let own = ClientId::within_tenant(id).filter(|_| is_isolated);
+                    Retained::filter(template, own.unwrap_or(id))
+                });
+                let filters: Result<Vec<_>, _> = filters.collect();
+                self.remove_retained(&filters?).await?;
+            }
+            // Tenants can have the same client ID, and then share its rules.
+            let scopes: &[_] = if is_isolated {
+                &[RuleScope::User]
+            } else {
+                &[RuleScope::User, RuleScope::Client]
+            };
+            self.remove_rules(names.clone(), scopes).await?;
+            self.remove_users(names).await?;
+        }
+        if let Retained::Matching(filter) = retained {
+            self.remove_retained(core::slice::from_ref(filter)).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_sessions(&mut self, sessions: &Sessions) -> Result<(), Problem> {
+        let steps = async {
+            let counts = self.removal.count(sessions).await?;
+            if !self.is_dry_run {
+                self.removal
+                    .ban(sessions, &self.context.caller.name)
+                    .await?;
+                self.removal.end(sessions).await?;
+            }
+            io::Result::<SessionCounts>::Ok(counts)
+        };
+        let counts = steps.await.map_err(|error| failed(&error))?;
+        self.report.sessions += counts.sessions;
+        self.report.connected += counts.connected;
+        self.report.queued_messages += counts.messages;
+        Ok(())
+    }
+
+    async fn remove_retained(&mut self, filters: &[TopicFilter]) -> Result<(), Problem> {
+        let action = if self.is_dry_run {
+            Sweep::Count
+        } else {
+            Sweep::Delete
+        };
+        for filter in filters {
+            self.report.retained_messages += sweep(&self.context.broker, filter, action).await?;
+        }
+        if !self.is_dry_run {
+            self.removal.flush().await.map_err(|error| failed(&error))?;
+        }
+        Ok(())
+    }
+
+    async fn remove_rules(
+        &mut self,
+        names: Vec<Box<str>>,
+        scopes: &'static [RuleScope],
+    ) -> Result<(), Problem> {
+        let broker = &self.context.broker;
+        // Also if no ACL source uses them now.
+        let store = broker.access_chain().await.dynamic.rules;
+        let (count, emptied) = run_blocking(move || {
+            let (mut count, mut emptied) = (0, Vec::new());
+            for name in names {
+                for scope in scopes {
+                    let rules = store.find(*scope, &name).map_err(|it| unreadable(&it))?;
+                    count += rules.len();
+                    emptied.extend((!rules.is_empty()).then(|| (*scope, name.clone(), Vec::new())));
+                }
+            }
+            Ok((count, emptied))
+        })
+        .await?;
+        self.report.acl_rules += count;
+        if self.may_finish() && !emptied.is_empty() {
+            let change = RulesChange::Set(emptied, OnExisting::Replace);
+            broker.change_rules(change).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_users(&mut self, names: Vec<Box<str>>) -> Result<(), Problem> {
+        let (users, may_finish) = (self.context.broker.stored_users(), self.may_finish());
+        self.report.credentials += run_blocking(move || {
+            let mut changes = Vec::new();
+            for name in names {
+                let user = users.find(&name).map_err(|error| read_error(&error))?;
+                changes.extend(user.map(|_| UserChange::Remove(name)));
+            }
+            if may_finish && !changes.is_empty() {
+                users
+                    .change(&changes)
+                    .map_err(|error| write_error(&error))?;
+            }
+            Ok(changes.len())
+        })
+        .await?;
+        Ok(())
+    }
+
+    const fn may_finish(&self) -> bool {
+        !self.is_dry_run && self.removal.is_complete()
+    }
+}

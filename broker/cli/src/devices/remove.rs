@@ -1,0 +1,101 @@
+//! `skein devices remove`.
+
+use std::io::{self, Write};
+
+use serde_json::{Value, json};
+
+use super::PATH;
+use crate::RemoveArguments;
+use crate::broker::{Broker, CliError, parse_response};
+use crate::escape::one_line;
+use crate::users::generate::names;
+
+/// Device IDs per request.
+const BATCH: usize = 1000;
+
+/// The counts of a response, with their labels.
+const COUNTS: [(&str, &str); 7] = [
+    ("devices", "Devices:"),
+    ("credentials", "Credentials:"),
+    ("sessions", "Sessions:"),
+    ("connected", "  connected:"),
+    ("queued_messages", "Queued messages:"),
+    ("acl_rules", "ACL rules:"),
+    ("retained_messages", "Retained messages:"),
+];
+
+/// Removes the devices, or only shows what that would remove.
+pub(super) fn remove(
+    broker: &Broker,
+    arguments: &RemoveArguments,
+    out: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> Result<(), CliError> {
+    let path = format!("{PATH}/remove/bulk?dry_run={}", !arguments.yes);
+    let mut total = Value::Null;
+    for request in requests(arguments, errors)? {
+        let report = parse_response(&broker.request("POST", &path, &request.to_string())?)?;
+        if total.is_null() {
+            total = report;
+        } else {
+            for (name, _) in COUNTS {
+                total[name] = (count(&total, name) + count(&report, name)).into();
+            }
+        }
+    }
+    if arguments.broker.json {
+        writeln!(out, "{total}")?;
+    } else {
+        print(&total, out)?;
+    }
+    if !arguments.yes {
+        let why = "nothing has changed; add --yes to remove this and ban the IDs";
+        return Err(CliError::Refused(why.to_owned()));
+    }
+    if !arguments.broker.json {
+        writeln!(out, "Removed. The IDs are banned.")?;
+    }
+    Ok(())
+}
+
+fn requests(arguments: &RemoveArguments, errors: &mut dyn Write) -> Result<Vec<Value>, CliError> {
+    let ids = match &arguments.names {
+        Some(file) => names(Some(file), "", 0, errors)?,
+        None => arguments.ids.clone(),
+    };
+    let (prefix, tenant, retained) = (&arguments.prefix, &arguments.tenant, &arguments.retained);
+    if ids.is_empty() {
+        return Ok(vec![
+            json!({"prefix": prefix, "tenant": tenant, "retained": retained}),
+        ]);
+    }
+    // A filter without placeholders is applied once, when all devices are disconnected.
+    let last = (ids.len() - 1) / BATCH;
+    let requests = ids.chunks(BATCH).enumerate().map(|(index, batch)| {
+        let retained = retained
+            .as_ref()
+            .filter(|it| index == last || it.contains("${"));
+        json!({"ids": batch, "retained": retained})
+    });
+    Ok(requests.collect())
+}
+
+fn count(report: &Value, name: &str) -> u64 {
+    report[name].as_u64().unwrap_or_default()
+}
+
+fn print(report: &Value, out: &mut dyn Write) -> io::Result<()> {
+    let names = report["names"].as_array().into_iter().flatten();
+    let mut names: Vec<_> = names.filter_map(Value::as_str).map(one_line).collect();
+    if count(report, "devices") > names.len() as u64 {
+        names.push("...".into());
+    }
+    for (name, label) in COUNTS {
+        write!(out, "{label:<19} {}", count(report, name))?;
+        if name == "devices" && !names.is_empty() {
+            write!(out, " ({})", names.join(", "))?;
+        }
+        writeln!(out)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,295 @@
+//! The steps of removing devices that every node must take: it bans them, and deletes their sessions and last-seen records.
+//!
+//! All nodes finish a step before the next begins, and each step can be repeated.
+
+use core::ops::AddAssign;
+use core::time::Duration;
+use std::io;
+use std::sync::Arc;
+
+use axum::Router;
+use broker_access::BannedBy;
+use serde::{Deserialize, Serialize};
+use shard_engine::limits::ADMIN_ROWS_MAX;
+use shard_engine::{AdminQuery, AdminReply, ClientFilter, ListCursor, PageRequest};
+use wire_message::ClientId;
+
+use super::BrokerHandle;
+use super::peers::{self, Peers};
+use super::sessions::shard_timeout;
+use crate::access::Ban;
+use crate::admin::configuration::NodeFailure;
+use crate::clock::wall_time;
+
+/// The route between nodes. It takes a [`Step`] with its [`Sessions`], and returns [`SessionCounts`].
+const PATH: &str = "/node/removal";
+
+/// How long another node may take for a step.
+const STEP_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// The sessions to remove.
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Sessions {
+    /// Those of these client IDs.
+    Ids(Vec<Box<str>>),
+    /// All of an isolated tenant.
+    Tenant(Box<str>),
+}
+
+/// What some sessions hold.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+pub struct SessionCounts {
+    /// The sessions, connected or not.
+    pub sessions: usize,
+    /// Those with a connection.
+    pub connected: usize,
+    /// Their queued and in-flight messages.
+    pub messages: u64,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Step {
+    Count,
+    DiscardWills,
+    Ban { author: Box<str> },
+    End,
+}
+
+/// One removal, on all nodes. Its methods fail if this node does, and skip the other nodes that have failed.
+pub struct Removal {
+    broker: BrokerHandle,
+    peers: Peers,
+    /// Whether a session may have been missed, because its partition had no leader or changed it.
+    was_unsettled: bool,
+}
+
+impl AddAssign for SessionCounts {
+    fn add_assign(&mut self, other: Self) {
+        self.sessions += other.sessions;
+        self.connected += other.connected;
+        self.messages += other.messages;
+    }
+}
+
+impl Removal {
+    /// Begins a removal on the current members of the cluster.
+    #[must_use]
+    pub fn new(broker: &BrokerHandle) -> Self {
+        Self {
+            broker: broker.clone(),
+            peers: Peers::of(broker),
+            was_unsettled: false,
+        }
+    }
+
+    /// Counts the sessions, and changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// If a shard does not answer.
+    pub async fn count(&mut self, sessions: &Sessions) -> io::Result<SessionCounts> {
+        self.run(&Step::Count, sessions).await
+    }
+
+    /// Bans the clients, which disconnects them without publishing their wills.
+    ///
+    /// Each node adds the bans itself: until replication brought them, a client could start a new session there.
+    ///
+    /// # Errors
+    ///
+    /// If a shard does not answer, or the bans can't be added.
+    pub async fn ban(&mut self, sessions: &Sessions, author: &str) -> io::Result<()> {
+        self.run(&Step::DiscardWills, sessions).await?;
+        let author = author.into();
+        self.run(&Step::Ban { author }, sessions).await.map(drop)
+    }
+
+    /// Durably deletes the sessions with their queues and wills, and the last-seen records.
+    ///
+    /// # Errors
+    ///
+    /// If a shard does not answer, or the records can't be written.
+    pub async fn end(&mut self, sessions: &Sessions) -> io::Result<()> {
+        let before = self.settled_map();
+        self.run(&Step::End, sessions).await?;
+        self.was_unsettled |= before.is_none() || self.settled_map() != before;
+        Ok(())
+    }
+
+    /// Waits until what this node's shards have deleted is durable.
+    ///
+    /// # Errors
+    ///
+    /// If a shard does not answer.
+    pub async fn flush(&self) -> io::Result<()> {
+        let no_clients = AdminQuery::Remove(Arc::default());
+        self.broker.query_shards(no_clients).await.map(drop)
+    }
+
+    /// Whether every step so far has reached every session.
+    #[must_use]
+    pub const fn is_complete(&self) -> bool {
+        self.peers.failed.is_empty() && !self.was_unsettled
+    }
+
+    /// The other nodes that have failed.
+    #[must_use]
+    pub fn failed_nodes(&self) -> Vec<NodeFailure> {
+        self.peers.failed.clone()
+    }
+
+    async fn run(&mut self, step: &Step, sessions: &Sessions) -> io::Result<SessionCounts> {
+        let mut counts = self.broker.take_step(step, sessions).await?;
+        for other in self.peers.ask(PATH, &(step, sessions), STEP_TIMEOUT).await {
+            counts += other;
+        }
+        Ok(counts)
+    }
+
+    /// The version of the partition map if all partitions are served, and 0 without a cluster.
+    fn settled_map(&self) -> Option<u64> {
+        let Some(cluster) = self.broker.cluster().filter(|it| !it.has_left) else {
+            return Some(0);
+        };
+        let map = cluster.partitions?;
+        (map.unavailable == 0 && map.importing.is_empty()).then_some(map.version)
+    }
+}
+
+impl BrokerHandle {
+    /// The route on which this node takes the steps of another node's [`Removal`].
+    pub(crate) fn removal_route(self) -> Router {
+        peers::route(PATH, |(step, sessions): (Step, Sessions)| async move {
+            self.take_step(&step, &sessions).await
+        })
+    }
+
+    async fn take_step(&self, step: &Step, sessions: &Sessions) -> io::Result<SessionCounts> {
+        match (sessions, step) {
+            (Sessions::Ids(ids), _) => self.apply_to_clients(step, ids).await,
+            (Sessions::Tenant(tenant), Step::Ban { author }) => {
+                let pattern = format!("{}(?s).*", escape(&tenant_prefix(tenant)?));
+                let bans = vec![(BannedBy::ClientIdPattern, pattern.into())];
+                self.ban_removed(bans, author, "tenant removed").await?;
+                Ok(SessionCounts::default())
+            }
+            (Sessions::Tenant(tenant), _) => self.apply_to_tenant(step, tenant).await,
+        }
+    }
+
+    async fn apply_to_tenant(&self, step: &Step, tenant: &str) -> io::Result<SessionCounts> {
+        let (prefix, mut counts) = (tenant_prefix(tenant)?, SessionCounts::default());
+        for shard in self.shards() {
+            let mut next = Some(ListCursor::default());
+            while let Some(from) = next {
+                let query = AdminQuery::Clients(PageRequest {
+                    from,
+                    skip: 0,
+                    rows_max: ADMIN_ROWS_MAX,
+                    filter: ClientFilter {
+                        client_part: Some(prefix.as_str().into()),
+                        ..ClientFilter::default()
+                    },
+                });
+                let Some(AdminReply::Clients(page)) = self.query_shard(shard, query).await else {
+                    return Err(shard_timeout());
+                };
+                // Another tenant's client can have the prefix within its own ID.
+                let ids = page.rows.iter().map(|view| view.client.as_str());
+                let ids: Vec<_> = ids
+                    .filter(|id| id.starts_with(&prefix))
+                    .map(Box::from)
+                    .collect();
+                counts += self.apply_to_clients(step, &ids).await?;
+                next = page.next;
+            }
+        }
+        Ok(counts)
+    }
+
+    async fn apply_to_clients(&self, step: &Step, ids: &[Box<str>]) -> io::Result<SessionCounts> {
+        let mut counts = SessionCounts::default();
+        match step {
+            Step::Count => {
+                let mut views = self.sessions_of(ids).await?;
+                self.measure_queues(&mut views).await;
+                counts.sessions = views.len();
+                counts.connected = views.iter().filter(|it| it.connection.is_ok()).count();
+                counts.messages = views.iter().map(|it| it.queued + it.inflight as u64).sum();
+            }
+            Step::DiscardWills => _ = self.query_clients(ids, AdminQuery::DiscardWills).await?,
+            Step::Ban { author } => {
+                // A certificate can supply either name.
+                let both =
+                    |id: &str| [BannedBy::Username, BannedBy::ClientId].map(|by| (by, id.into()));
+                let bans = ids.iter().flat_map(|id| both(id)).collect();
+                self.ban_removed(bans, author, Ban::DEVICE_REVOKED).await?;
+            }
+            Step::End => {
+                self.query_clients(ids, AdminQuery::Remove).await?;
+                let (shared, ids) = (Arc::clone(&self.0), ids.to_vec());
+                let _sampling = self.0.presence.sampling.lock().await;
+                tokio::task::spawn_blocking(move || shared.presence.remove(&ids)).await??;
+            }
+        }
+        Ok(counts)
+    }
+
+    async fn ban_removed(
+        &self,
+        names: Vec<(BannedBy, Box<str>)>,
+        author: &str,
+        reason: &str,
+    ) -> io::Result<()> {
+        let since = wall_time();
+        let bans = names.into_iter().map(|(by, who)| Ban {
+            by,
+            who,
+            until: None,
+            since,
+            author: author.into(),
+            reason: reason.into(),
+        });
+        let banned = self.ban(bans.collect(), since).await;
+        banned.map_err(io::Error::other)
+    }
+}
+
+/// How the session IDs of an isolated tenant begin.
+fn tenant_prefix(tenant: &str) -> io::Result<String> {
+    let prefix = ClientId::of_tenant(tenant, "").ok_or(io::ErrorKind::InvalidInput)?;
+    Ok(prefix.to_string())
+}
+
+/// A regular expression that matches only `text`.
+fn escape(text: &str) -> String {
+    let mut pattern = String::new();
+    for character in text.chars() {
+        pattern.extend(r"\.+*?()|[]{}^$".contains(character).then_some('\\'));
+        pattern.push(character);
+    }
+    pattern
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_and_answers_match_their_samples() {
+        for sample in [
+            r#"["count",{"ids":["a"]}]"#,
+            r#"["discard_wills",{"tenant":"t"}]"#,
+            r#"[{"ban":{"author":"ann"}},{"ids":["a"]}]"#,
+            r#"["end",{"ids":[]}]"#,
+        ] {
+            let request: (Step, Sessions) = serde_json::from_str(sample).unwrap();
+            assert_eq!(serde_json::to_string(&request).unwrap(), sample);
+        }
+        let sample = r#"{"sessions":3,"connected":2,"messages":1}"#;
+        let answer: SessionCounts = serde_json::from_str(sample).unwrap();
+        assert_eq!(serde_json::to_string(&answer).unwrap(), sample);
+    }
+}
