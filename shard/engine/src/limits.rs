@@ -195,7 +195,7 @@ pub const ADMIN_ROWS_MAX: usize = 256;
 /// Retained topics that one admin query counts. Full: as above.
 pub const ADMIN_BRANCH_ENTRIES_MAX: usize = 1 << 16;
 
-/// Slot groups in the diagnostics table: about 120 KB per shard, allocated on first use. Full: the
+/// Slot groups in the diagnostics table: about 180 KB per shard, allocated on first use. Full: the
 /// oldest entry in the client's group is evicted.
 pub const DIAGNOSTIC_GROUPS: usize = 256;
 
@@ -217,7 +217,7 @@ pub const KNOWN_GROUPS_MAX: usize = 1024;
 /// Bytes of the name and filter of such a subscription. Full: it is not watched.
 pub const KNOWN_GROUP_BYTES_MAX: usize = 1024;
 
-/// Bytes of a topic stored with a diagnostic. Full: it is truncated.
+/// Bytes of a topic or a client ID stored with a diagnostic. Full: it is truncated.
 pub const DIAGNOSTIC_TOPIC_BYTES_MAX: usize = 256;
 
 /// Bytes of traced packets reported per second. Full: further packets in that second are only

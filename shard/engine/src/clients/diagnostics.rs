@@ -105,6 +105,8 @@ impl Diagnostics {
 struct Entry {
     /// The hash of the client's id.
     client: u64,
+    /// The ID itself, truncated if long, for drops and denials. Their examples outlive the session.
+    name: Option<ClientId>,
     cause: Cause,
     reason: Option<ReasonCode>,
     limit: Option<&'static str>,
@@ -186,7 +188,7 @@ impl RecentDiagnostics {
         if self.slots.is_empty() {
             self.slots = vec![None; DIAGNOSTIC_GROUPS * DIAGNOSTICS_PER_GROUP];
         }
-        let client = self.seed.hash(client.as_bytes());
+        let (name, client) = (client, self.seed.hash(client.as_bytes()));
         let topic = topic.map(truncated);
         let in_minority = cause.in_minority().filter(|_| self.is_in_minority);
         let (cause, is_in_minority) = in_minority.map_or((cause, false), |(it, _)| (it, true));
@@ -213,6 +215,7 @@ impl RecentDiagnostics {
         if let Some(slot) = oldest {
             *slot = Some(Entry {
                 client,
+                name: has_examples(cause).then(|| ClientId::new(truncated(name))),
                 cause,
                 reason,
                 limit,
@@ -269,23 +272,24 @@ fn group(client: u64) -> usize {
     usize::try_from(group).unwrap_or_default() * DIAGNOSTICS_PER_GROUP
 }
 
+fn has_examples(cause: Cause) -> bool {
+    matches!(cause.kind(), "denial" | "drop")
+}
+
 fn truncated(topic: &str) -> &str {
     &topic[..topic.floor_char_boundary(DIAGNOSTIC_TOPIC_BYTES_MAX)]
 }
 
 impl Clients {
-    /// The newest drops and denials of each cause. Entries hold only a hash of the client ID, which may not find a session.
+    /// The newest drops and denials of each cause.
     pub(crate) fn recent_drops(&self, clock: WallClock) -> AdminReply {
         let mut drops = Vec::new();
-        let causes = Cause::ALL.iter();
-        for cause in causes.filter(|cause| matches!(cause.kind(), "denial" | "drop")) {
+        for cause in Cause::ALL.iter().filter(|cause| has_examples(**cause)) {
             let entries = self.diagnostics.recent.slots.iter().flatten();
             let mut entries: Vec<_> = entries.filter(|entry| entry.cause == *cause).collect();
             entries.sort_by_key(|entry| core::cmp::Reverse(entry.last));
             for entry in entries.into_iter().take(DROP_EXAMPLES_MAX) {
-                let key = self.find_hashed(entry.client);
-                let session = key.and_then(|key| self.sessions.get(key));
-                drops.push((session.map(|it| it.client.clone()), entry.view(clock)));
+                drops.push((entry.name.clone(), entry.view(clock)));
             }
         }
         AdminReply::Drops(drops, self.drop_samples(clock))

@@ -227,6 +227,7 @@ impl Engine {
             waits.join(&written);
             self.clients.count_published(&message, any);
             if !any {
+                self.clients.note_unmatched(&message, false);
                 reason = ReasonCode::NoMatchingSubscribers;
             }
             (size, count) = (size + packet.len(), count + 1);

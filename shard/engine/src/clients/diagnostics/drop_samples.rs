@@ -89,22 +89,31 @@ impl Clients {
         all.samples.iter().map(view).collect()
     }
 
-    /// Counts a publish. `any` is whether it had a subscriber.
+    /// Counts a publish. `any` is whether it had a subscriber; if not, [`Self::note_unmatched`] follows the rules.
     pub(crate) fn count_published(&mut self, message: &MessageRef<'_>, any: bool) {
         if !any && message.qos != Qos::AtMostOnce {
             self.gaps.count_for_topic(message.topic);
         }
-        self.count_routed(message, any);
+        self.count_routed(any);
     }
 
     /// The same for a publish that other subscriptions are not meant to get.
     #[inline]
-    pub(crate) fn count_routed(&mut self, message: &MessageRef<'_>, any: bool) {
+    pub(crate) fn count_routed(&mut self, any: bool) {
         let counters = &mut self.counters;
         counters.messages_publish += 1;
         if !any {
             counters.messages_dropped += 1;
             counters.messages_dropped_no_subscribers += 1;
+        }
+    }
+
+    /// Counts a message without subscribers that a rule consumed, or else offers it as an example of a drop.
+    #[inline]
+    pub(crate) fn note_unmatched(&mut self, message: &MessageRef<'_>, is_consumed: bool) {
+        if is_consumed {
+            self.counters.messages_consumed_by_rules += 1;
+        } else {
             let topic = message.topic.as_str().as_bytes();
             self.sample_drop(SampledDrop::NoSubscribers, message.publisher, topic);
         }

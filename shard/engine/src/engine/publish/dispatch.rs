@@ -131,6 +131,9 @@ impl Engine {
         match self.route(envelope, pinned.as_deref(), Scope::All, now, out) {
             Routed::Sent(any, mut waits) => {
                 self.clients.count_published(&message, any);
+                if !any && !self.clients.rules.is_active() {
+                    self.clients.note_unmatched(&message, false);
+                }
                 waits.join(retained);
                 if let Some(dedup_tag) = &envelope.dedup {
                     self.clients.note_exchange(session, dedup_tag, &waits);

@@ -176,7 +176,7 @@ impl Engine {
         let (rules, journal) = (&mut clients.rules, clients.store.journal());
         if let Some(session) = clients.sessions.get(session) {
             let view = EventClient::new(session, clients.connections.get(key));
-            let message = shard_rules::Message {
+            let described = shard_rules::Message {
                 dup,
                 ..describe(message, journal.clock(), now)
             };
@@ -184,8 +184,10 @@ impl Engine {
             let how = (Lineage::root(ack.qos != Qos::AtMostOnce), is_dropped);
             let effects = &mut job.effects;
             let is_consumed =
-                rules.run_selected((&view.client(), &message), how, (journal, now), effects);
-            clients.counters.messages_consumed_by_rules += u64::from(is_dropped && is_consumed);
+                rules.run_selected((&view.client(), &described), how, (journal, now), effects);
+            if is_dropped {
+                clients.note_unmatched(message, is_consumed);
+            }
         }
         if !self.advance_job(job, now, out) {
             self.clients.park(key, Wait::Rules);
@@ -259,11 +261,13 @@ impl Engine {
         let raises_event = is_dropped
             && message.publisher != FROM_MESSAGE_EVENT
             && rules.wants(EventKind::Dropped);
-        if rules.select(message.topic) || raises_event {
+        let is_consumed = (rules.select(message.topic) || raises_event) && {
             let message = describe(message, journal.clock(), now);
             let how = (lineage, raises_event);
-            let is_consumed = rules.run_selected((client, &message), how, (journal, now), effects);
-            clients.counters.messages_consumed_by_rules += u64::from(is_dropped && is_consumed);
+            rules.run_selected((client, &message), how, (journal, now), effects)
+        };
+        if is_dropped {
+            clients.note_unmatched(message, is_consumed);
         }
     }
 

@@ -120,6 +120,7 @@ impl Engine {
                         self.tap_internal(message, (any, waits), follow_up, now, out);
                     } else {
                         self.clients.write_after(waits, after);
+                        self.sample_untapped(envelope.message(), any, is_new);
                     }
                 }
                 self.record_published(envelope.message(), scope, any);
@@ -250,6 +251,16 @@ impl Engine {
         self.clients.rules.raise(&event, client.id, journal, now);
     }
 
+    /// Offers an unmatched message as an example of a drop, unless a rule may have consumed it when it entered the outbox.
+    fn sample_untapped(&mut self, message: &MessageRef<'_>, any: bool, is_new: bool) {
+        if !any
+            && !message.topic.as_str().starts_with("$SYS/")
+            && (is_new || !self.clients.rules.select(message.topic))
+        {
+            self.clients.note_unmatched(message, false);
+        }
+    }
+
     /// Counts a routed internal publish. `any` is whether it had a subscriber.
     fn record_published(&mut self, message: &MessageRef<'_>, scope: Scope, any: bool) {
         let topic = message.topic;
@@ -258,7 +269,7 @@ impl Engine {
         if scope == Scope::All {
             self.clients.count_published(message, any || is_system);
         } else {
-            self.clients.count_routed(message, any || is_system);
+            self.clients.count_routed(any || is_system);
         }
         if is_system {
             // Most `$SYS` topics contain a client ID and are used once. Caching their routes would
