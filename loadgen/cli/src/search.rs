@@ -13,12 +13,12 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use loadgen_engine::{Controls, Execution, IntervalUpdate, RemoteParts, RunError};
 use loadgen_plan::search::{Bisection, RateKind, SearchPlans, Trial};
 use loadgen_plan::{Plan, RunId};
 use loadgen_report::units::Unit;
-use loadgen_report::{LatencyBound, Limit, Outcome, RateUnit, Report, Search, Step};
+use loadgen_report::{Group, LatencyBound, Limit, Outcome, RateUnit, Report, Search, Stage, Step};
 
 use crate::command_line::{SearchArguments, SharedOptions};
 use crate::exit_code::{LIMITED, THRESHOLD_MISSED, VIOLATED};
@@ -177,6 +177,11 @@ impl Searcher<'_> {
         let step = match executed {
             _ if self.is_interrupted() => return Err(self.abandon(id)),
             Ok((report, watchdog)) => {
+                if let Some(refusal) = self.refusal(&report) {
+                    // The refusal is the result, whether or not the sessions can be deleted.
+                    _ = self.delete_sessions(id);
+                    return Err(Abort::Error(anyhow!(refusal)));
+                }
                 if watchdog.has_left_backlog && self.plans.can_drain() {
                     self.search.warnings.push(format!(
                         "{label} left a backlog, which may have slowed the next steps: start at a \
@@ -230,14 +235,44 @@ impl Searcher<'_> {
             .then(|| format!("the load took {took_s:.1} s instead of {planned_s:.1} s"))
     }
 
+    /// Whether every client of this step must be served. Later steps connect as fast as the first, so their refusals come from overload.
+    fn needs_all_clients(&self) -> bool {
+        self.search.steps.is_empty()
+            && self.search.unit == RateUnit::Messages
+            && !self.plans.allows().refusals
+    }
+
+    /// Describes a first step in which the broker refused a client, a subscription or all messages. That is its policy, and no failure.
+    fn refusal(&self, report: &Report) -> Option<String> {
+        let sum = |of: fn(&Stage) -> u64| report.stages.iter().map(of).sum::<u64>();
+        let (clients, messages) = (
+            sum(|it| it.connections.refused),
+            sum(|it| it.messages.refused),
+        );
+        let what = if report.checks.refused > 0 {
+            format!("the subscriptions of {} clients", report.checks.refused)
+        } else if clients > 0 {
+            format!("{clients} connections")
+        } else if messages > 0 && sum(|it| it.messages.acknowledged) == 0 {
+            format!("all {messages} messages")
+        } else {
+            return None;
+        };
+        let groups = report.run.groups.iter().map(Group::describe);
+        let details: Vec<_> = report.warnings.iter().cloned().chain(groups).collect();
+        self.needs_all_clients().then(|| {
+            format!(
+                "the broker refused {what}; check that its authentication, ACL and limits admit this scenario\n  {}",
+                details.join("\n  ")
+            )
+        })
+    }
+
     /// Describes a violation that a lower rate would not cure.
     fn fatal_violation(&self, report: &Report) -> Option<String> {
         let checks = &report.checks;
-        // Later steps connect as fast as the first, so their refusals come from overload.
-        let is_first = self.search.steps.is_empty() && self.search.unit == RateUnit::Messages;
-        let allows_refusals = self.plans.allows().refusals;
-        let is_refused = is_first && !allows_refusals && checks.unready + checks.refused > 0;
-        (is_refused || checks.corrupt + checks.downgraded > 0).then(|| {
+        let is_unready = self.needs_all_clients() && checks.unready > 0;
+        (is_unready || checks.corrupt + checks.downgraded > 0).then(|| {
             let lines = checks
                 .violations
                 .iter()

@@ -124,7 +124,8 @@ impl Run {
 
 impl Group {
     /// The group's name, size and activity in one line.
-    pub(crate) fn describe(&self) -> String {
+    #[must_use]
+    pub fn describe(&self) -> String {
         let mut activities = Vec::new();
         if !self.publishes.is_empty() {
             activities.push(format!("publish {}", self.publishes));
