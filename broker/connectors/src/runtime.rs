@@ -105,6 +105,15 @@ impl Bridges {
         units.map(|(_, unit)| unit.report()).collect()
     }
 
+    /// Calls `each` with the ID, the metrics and `max_buffer_bytes` of every action.
+    pub fn for_each_buffer(&self, mut each: impl FnMut(&str, &Metrics, u64)) {
+        for ((_, id), unit) in &lock(&self.running).units {
+            if let Some(capacity) = unit.buffer_capacity() {
+                each(id, &unit.metrics(), capacity);
+            }
+        }
+    }
+
     /// The settings, status and metrics of `id`.
     #[must_use]
     pub fn report(&self, role: Role, id: &str) -> Option<Report> {

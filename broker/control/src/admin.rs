@@ -14,5 +14,5 @@ pub use self::handle::{Authenticated, BrokerHandle, Guard};
 pub use self::handle::{OfflineSession, Removal, SessionCounts, Sessions, Sightings};
 pub use self::log_level::LogLevels;
 pub use self::reload::{ConfigAction, ConfigChange, ReloadRequest, SharedConfig};
-pub(crate) use self::state::{Components, Shared};
-pub use self::state::{MetricsSource, OutcomesSource};
+pub use self::state::{BacklogSource, MetricsSource, OutcomesSource};
+pub(crate) use self::state::{Components, Shared, UsageSources};

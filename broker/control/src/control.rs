@@ -16,7 +16,8 @@ use tokio::task::AbortHandle;
 
 use crate::access::{AccessChain, AuthSettings, AuthWorkers, Denials, ExternalAuthorizer};
 use crate::admin::{
-    BrokerHandle, Components, Configuration, Guard, LogLevels, ReloadRequest, Shared, configuration,
+    BrokerHandle, Components, Configuration, Guard, LogLevels, ReloadRequest, Shared, UsageSources,
+    configuration,
 };
 use crate::backup::{Archives, Checkpoints};
 use crate::cluster::{Cluster, ClusterError, ClusterStart, ClusterTls, Discovery};
@@ -149,6 +150,7 @@ impl Control {
             store: settings.store,
             metrics_sources: Mutex::default(),
             outcomes_sources: Mutex::default(),
+            usage_sources: UsageSources::default(),
             streams: RwLock::default(),
             checkpoints: settings.checkpoints,
             archives: Archives::new(data_dir.as_deref()),
@@ -295,7 +297,8 @@ impl Control {
     pub fn limit_memory(&self, budget: memory_limit::MemoryBudget) {
         let dispatcher = self.shared.dispatcher.clone();
         let shards = self.shared.loop_counters.clone();
-        tokio::spawn(memory_limit::watch(dispatcher, shards, budget));
+        let latest = Arc::clone(&self.shared.usage_sources.memory);
+        tokio::spawn(memory_limit::watch(dispatcher, shards, budget, latest));
     }
 
     /// Records when the listeners' certificates expire.

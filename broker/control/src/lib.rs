@@ -37,8 +37,8 @@ pub use access::{
     RulesError, Secret, Tenants, UserChange, UserStore,
 };
 pub use admin::{
-    Authenticated, BrokerHandle, ChangeError, Changed, ConfigAction, ConfigChange, Guard,
-    LogLevels, MetricsSource, NodeFailure, NodeHistory, OutcomesSource, ReloadRequest,
+    Authenticated, BacklogSource, BrokerHandle, ChangeError, Changed, ConfigAction, ConfigChange,
+    Guard, LogLevels, MetricsSource, NodeFailure, NodeHistory, OutcomesSource, ReloadRequest,
     SharedConfig, changes_of, values_of,
 };
 pub use admin::{OfflineSession, Removal, SessionCounts, Sessions, Sightings};
@@ -68,8 +68,8 @@ pub use process::{MemoryAllowance, MemoryShortage, ProcessMetrics, is_memory_cri
 pub use rng::random_bytes;
 pub use shard_tls::CertificateSummary;
 pub use shards::{
-    LoopMetrics, Mailboxes, MemoryBudget, Node, NotReady, ShardMetrics, Snapshot, TraceEvents,
-    TraceSender,
+    BridgeBacklog, LoopMetrics, Mailboxes, MemoryBudget, Node, NotReady, Resource, ResourceUsage,
+    ShardMetrics, Snapshot, TraceEvents, TraceSender,
 };
 pub use store_rocks::{CLUSTER_STATE, REPEATED_DAMAGE, damage_found_at, prepare_to_join};
 pub use sync::{locked, read_locked, write_locked};

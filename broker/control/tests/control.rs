@@ -42,6 +42,7 @@ pub(crate) fn node() -> Node {
             connector: None,
         }],
         open_files_max: 1024,
+        connections_max: 683,
     }
 }
 

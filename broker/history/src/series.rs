@@ -79,7 +79,7 @@ series! {
     shared_subscriptions: Max,
     /// Retained messages
     retained_msg_count: Max,
-    /// Messages queued in memory or on disk
+    /// Messages queued in memory or on disk, for sessions and bridges
     queued_messages: Max,
     /// Bytes queued on disk for offline clients
     waiting_bytes: Max,

@@ -1,6 +1,7 @@
 //! The metrics of bridges for monitoring systems.
 
 use broker_connectors::{Bridges, Metrics, Role, Status};
+use broker_control::BridgeBacklog;
 use broker_control::metrics::{Family, Kind, Sample};
 
 /// Name, help text, and the function that reads the value. A counter's name ends in `_total`.
@@ -55,6 +56,14 @@ const ACTIONS: &[Series] = &[
 const SOURCES: &[Series] = &[("received_total", "Messages passed to rules", |it| {
     it.received
 })];
+
+pub(crate) fn backlog(bridges: &Bridges) -> BridgeBacklog {
+    let mut backlog = BridgeBacklog::default();
+    bridges.for_each_buffer(|id, it, capacity| {
+        backlog.add(id, it.queuing + it.inflight, it.queuing_bytes, capacity);
+    });
+    backlog
+}
 
 pub(crate) fn families(bridges: &Bridges) -> Vec<Family> {
     let mut up = Family {

@@ -135,6 +135,11 @@ impl Integration {
         broker.add_outcomes(Box::new(move || {
             weak.upgrade().map(outcomes).unwrap_or_default()
         }));
+        let weak = Arc::downgrade(shared);
+        let backlog = |shared: Arc<Shared>| crate::bridge_metrics::backlog(&shared.bridges);
+        broker.set_backlog_source(Box::new(move || {
+            weak.upgrade().map(backlog).unwrap_or_default()
+        }));
         self.plugins().start(&broker);
         _ = shared.broker.set(broker);
         tokio::spawn(reports::follow_registrations(self.clone()));

@@ -28,9 +28,9 @@ fn of_rule(id: &str, state: &RuleState) -> Outcomes {
         alarm: format!("rule_failing:{id}"),
         what: format!("inputs of the rule {id}"),
         attempts: metrics.matched(),
-        failed: 0,
         reasons: reasons.into(),
         examples: examples.into_iter().flatten().collect(),
+        ..Outcomes::default()
     }
 }
 
@@ -50,8 +50,8 @@ fn of_action(report: Report) -> Outcomes {
         alarm: format!("action_failing:{id}"),
         what: format!("messages of the action {id}"),
         attempts: metrics.success + metrics.failed + metrics.dropped,
-        failed: 0,
         reasons: reasons.into(),
         examples: examples.into_iter().filter(|it| !it.1.is_empty()).collect(),
+        ..Outcomes::default()
     }
 }

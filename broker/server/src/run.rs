@@ -331,6 +331,7 @@ async fn start_control(
 ) -> anyhow::Result<Control> {
     let scheme = if tls.is_some() { "https" } else { "http" };
     node.open_files_max = shards.open_files().limit;
+    node.connections_max = shards.open_files().connections;
     node.io = shards.io();
     startup_log::limits(shards.open_files(), config);
     let mailboxes = Mailboxes::connect(shards.take_mailboxes(), shards.notifier())
@@ -435,6 +436,7 @@ fn node(config: &Config) -> Node {
         started: SystemTime::now(),
         listeners: Vec::new(),
         open_files_max: 0,
+        connections_max: 0,
         io: IoBackend::IoUring,
     }
 }

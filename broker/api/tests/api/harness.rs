@@ -129,6 +129,7 @@ fn node() -> Node {
         started: SystemTime::now(),
         listeners: vec![listener()],
         open_files_max: 1024,
+        connections_max: 683,
     }
 }
 

@@ -4,6 +4,7 @@ mod scrape;
 mod screen;
 mod terminal;
 mod traffic;
+mod usage;
 
 use core::time::Duration;
 use std::io::Write;
@@ -35,16 +36,26 @@ struct Snapshot {
     scrape: Scrape,
     /// Subscribers that do not keep up.
     slow: Vec<Value>,
+    /// The nodes of the cluster; empty if the API key may not list them.
+    nodes: Vec<Value>,
 }
 
 impl Snapshot {
-    fn take(broker: &Broker) -> Result<Self, CliError> {
+    /// A key that could not list the nodes `before` does not try again.
+    fn take(broker: &Broker, before: Option<&Self>) -> Result<Self, CliError> {
         let scrape = Scrape::parse(&broker.request("GET", "/metrics", "")?);
         let mut query = Query::default();
         query.add("limit", Some(&ROWS_MAX.to_string()));
         let mut slow = broker.read(&query.append_to("/api/v5/slow_subscriptions"))?;
         let slow = slow["data"].as_array_mut().map(core::mem::take);
+        let may_list = before.is_none_or(|it| !it.nodes.is_empty());
+        let nodes = match may_list.then(|| broker.read("/api/v5/nodes")) {
+            Some(Ok(Value::Array(nodes))) => nodes,
+            None | Some(Ok(_) | Err(CliError::Refused(_))) => Vec::new(),
+            Some(Err(error)) => return Err(error),
+        };
         Ok(Self {
+            nodes,
             scrape,
             slow: slow.unwrap_or_default(),
         })
@@ -72,12 +83,12 @@ fn live(
     watched: Option<&Receiver<Traffic>>,
     terminal: &mut Terminal<'_>,
 ) -> Result<(), CliError> {
-    let (mut before, mut traffic) = (Snapshot::take(broker)?, None);
+    let (mut before, mut traffic) = (Snapshot::take(broker, None)?, None);
     loop {
         if let Some(seen) = watched.and_then(|watched| watched.try_iter().last()) {
             traffic = Some(seen);
         }
-        let now = Snapshot::take(broker)?;
+        let now = Snapshot::take(broker, Some(&before))?;
         terminal.draw(&Screen::of(&before, &now, traffic.as_ref()))?;
         before = now;
         if Terminal::wait_for_quit(REFRESH_INTERVAL)? {
@@ -87,14 +98,14 @@ fn live(
 }
 
 fn once(broker: &Broker, no_packets: bool, out: &mut dyn Write) -> Result<(), CliError> {
-    let before = Snapshot::take(broker)?;
+    let before = Snapshot::take(broker, None)?;
     let traffic = if no_packets {
         thread::sleep(REFRESH_INTERVAL);
         None
     } else {
         Some(Traffic::watch(broker)?)
     };
-    let now = Snapshot::take(broker)?;
+    let now = Snapshot::take(broker, Some(&before))?;
     Ok(write!(
         out,
         "{}",

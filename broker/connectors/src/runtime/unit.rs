@@ -254,15 +254,20 @@ impl Unit {
     /// Updates rates and alarms, `elapsed` after the last time.
     pub(super) fn observe(&mut self, elapsed: Duration) {
         let report = self.summary();
-        let capacity = match &self.task {
-            Task::Action(plan) => Some(plan.options.max_buffer_bytes.0),
-            Task::Connector(_) | Task::Source(_) => None,
-        };
+        let capacity = self.buffer_capacity();
         let InheritedState {
             counters, observed, ..
         } = &mut self.inherited;
         counters.update(|metrics| observed.rates(&report.metrics, elapsed, metrics));
         observed.alarms(&*self.host, &report, capacity);
+    }
+
+    /// The size limit of its buffer, if it is an action.
+    pub(super) fn buffer_capacity(&self) -> Option<u64> {
+        match &self.task {
+            Task::Action(plan) => Some(plan.options.max_buffer_bytes.0),
+            Task::Connector(_) | Task::Source(_) => None,
+        }
     }
 
     /// Its report, without the settings.
@@ -299,7 +304,7 @@ impl Unit {
         }
     }
 
-    fn metrics(&self) -> Metrics {
+    pub(super) fn metrics(&self) -> Metrics {
         let InheritedState {
             counters,
             buffer,

@@ -23,7 +23,9 @@ use crate::cluster::Cluster;
 use crate::monitoring::metrics::{self, Family};
 use crate::monitoring::{Alarms, MetricHistory, Outcomes, PresenceTable};
 use crate::process;
-use crate::shards::{DispatcherHandle, LiveAccess, Node, NotReady, Snapshot};
+use crate::shards::{
+    BridgeBacklog, DispatcherHandle, LiveAccess, Node, NotReady, Resource, ResourceUsage, Snapshot,
+};
 use crate::sync::{locked, read_locked};
 
 /// Returns the metrics of a component.
@@ -31,6 +33,17 @@ pub type MetricsSource = Box<dyn Fn() -> Vec<Family> + Send + Sync>;
 
 /// Returns the outcomes of the operations of a component.
 pub type OutcomesSource = Box<dyn Fn() -> Vec<Outcomes> + Send + Sync>;
+
+/// Returns what waits for bridges.
+pub type BacklogSource = Box<dyn Fn() -> BridgeBacklog + Send + Sync>;
+
+/// The resource usage that other components measure.
+#[derive(Default)]
+pub(crate) struct UsageSources {
+    pub(crate) backlog: OnceLock<BacklogSource>,
+    /// The latest comparison with the memory budget; `None` without a budget.
+    pub(crate) memory: Arc<Mutex<Option<ResourceUsage>>>,
+}
 
 /// The state that the control plane's tasks share.
 ///
@@ -69,6 +82,7 @@ pub(crate) struct Components {
     pub(crate) store: Option<StoreHandle>,
     pub(crate) metrics_sources: Mutex<Vec<MetricsSource>>,
     pub(crate) outcomes_sources: Mutex<Vec<OutcomesSource>>,
+    pub(crate) usage_sources: UsageSources,
     pub(crate) streams: RwLock<Arc<[StreamDefinition]>>,
     pub(crate) checkpoints: Checkpoints,
     pub(crate) archives: Archives,
@@ -102,7 +116,11 @@ impl Shared {
         let reports = self.dispatcher.reports().await;
         let mut shards = reports.shards.clone();
         shards.resize(self.shards, None);
+        let backlog = self.usage_sources.backlog.get().map(|source| source());
+        let backlog = backlog.unwrap_or_default();
         let mut snapshot = Snapshot {
+            usage: Vec::new(),
+            queued_for_bridges: backlog.messages,
             restore: self.archives.schedule.pending(),
             node: self.node(),
             now: SystemTime::now(),
@@ -119,10 +137,31 @@ impl Shared {
             not_ready: self.not_ready(),
             critical_alarms: self.alarms.critical(),
         };
+        snapshot.usage = self.usage(&snapshot, backlog.fullest);
         let mut peaks = locked(&self.peaks);
         peaks.raise(&snapshot.gauges());
         snapshot.peaks = *peaks;
         snapshot
+    }
+
+    fn usage(&self, snapshot: &Snapshot, buffer: Option<ResourceUsage>) -> Vec<ResourceUsage> {
+        let (node, gauges) = (&snapshot.node, snapshot.gauges());
+        let connections = (gauges.connections, node.connections_max);
+        let resident = ResourceUsage::new(Resource::Memory, snapshot.process.resident_bytes, None);
+        let limit = Some(gauges.waiting_limit_bytes).filter(|it| *it > 0);
+        let queues = ResourceUsage::new(Resource::Queues, gauges.waiting_bytes, limit);
+        let all = [
+            ResourceUsage::of_connections(connections, &node.listeners, &self.config()),
+            Some(
+                locked(&self.usage_sources.memory)
+                    .clone()
+                    .unwrap_or(resident),
+            ),
+            snapshot.store.as_ref().and_then(ResourceUsage::of_disk),
+            self.store.is_some().then_some(queues),
+            buffer,
+        ];
+        all.into_iter().flatten().collect()
     }
 
     /// All exported metrics.

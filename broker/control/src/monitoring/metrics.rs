@@ -73,6 +73,7 @@ pub fn of_snapshot(snapshot: &Snapshot) -> Vec<Family> {
     gateways::write(snapshot, &mut all);
     access::write(snapshot, &mut all);
     process(snapshot, &mut all);
+    usage(snapshot, &mut all);
     all.0
 }
 
@@ -263,6 +264,16 @@ fn listeners(snapshot: &Snapshot, all: &mut Families) {
     for listener in &snapshot.node.listeners {
         let connections = u64::from(listener.limiter.connections());
         all.sample(&[("listener", &listener.name)], connections);
+    }
+}
+
+fn usage(snapshot: &Snapshot, all: &mut Families) {
+    let help = "Used share of the limit on connections, memory, disk, session queues or the fullest buffer of an action";
+    all.family("skein_usage_percent", Kind::Gauge, help);
+    for usage in &snapshot.usage {
+        if let Some(percent) = usage.percent() {
+            all.sample(&[("resource", usage.resource.name())], percent);
+        }
     }
 }
 

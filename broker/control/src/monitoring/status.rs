@@ -27,7 +27,14 @@ pub fn text(snapshot: &Snapshot) -> String {
         line("store", &store(snapshot)),
         line("connections", &gauges.connections),
         line("sessions", &gauges.sessions),
+        line("queued", &queued(snapshot)),
     ];
+    for usage in &snapshot.usage {
+        lines.push(line(
+            "usage",
+            &format!("{:<13}{usage}", usage.resource.name()),
+        ));
+    }
     let listener = |listener: &BoundListener| {
         line(
             "listener",
@@ -42,6 +49,14 @@ pub fn text(snapshot: &Snapshot) -> String {
     }
     lines.extend(snapshot.restore.iter().map(|it| line("restore", it)));
     lines.concat()
+}
+
+fn queued(snapshot: &Snapshot) -> String {
+    let all = snapshot.queued_messages();
+    match snapshot.queued_for_bridges {
+        0 => all.to_string(),
+        bridges => format!("{all}, of which {bridges} for bridges"),
+    }
 }
 
 /// Why the node is not ready, and its critical alarms.
@@ -106,6 +121,9 @@ pub fn json(snapshot: &Snapshot) -> String {
             "tls_records_by": uses_tls_records(listener).then_some("broker"),
         })
     });
+    let usage = snapshot.usage.iter().map(|it| {
+        json!({"resource": it.resource.name(), "used": it.used, "limit": it.limit, "subject": it.subject})
+    });
     let object = json!({
         "node": node.name,
         "ready": snapshot.ready,
@@ -123,6 +141,9 @@ pub fn json(snapshot: &Snapshot) -> String {
         "live_connections": gauges.live_connections,
         "sessions": gauges.sessions,
         "subscriptions": gauges.subscriptions,
+        "queued_messages": snapshot.queued_messages(),
+        "queued_for_bridges": snapshot.queued_for_bridges,
+        "usage": usage.collect::<Vec<_>>(),
         "pending_restore": snapshot.restore,
         "open_files_max": node.open_files_max,
         "listeners": listeners.collect::<Vec<_>>(),

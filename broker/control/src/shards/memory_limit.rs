@@ -1,7 +1,7 @@
 //! The task that compares the process's memory with its budget, and reports the pressure to the shards.
 
 use core::time::Duration;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use shard_engine::MemoryPressure;
 use shard_runtime::Turns;
@@ -10,7 +10,9 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::dispatcher::DispatcherHandle;
+use super::usage::{Resource, ResourceUsage};
 use crate::process;
+use crate::sync::locked;
 
 /// The percentage of the budget at which each pressure level begins, highest first.
 const THRESHOLDS: [(MemoryPressure, u64); 2] =
@@ -153,11 +155,12 @@ impl Usage {
     }
 }
 
-/// Samples until the process ends.
+/// Samples until the process ends, and keeps the usage that decides the pressure in `latest`.
 pub(crate) async fn watch(
     dispatcher: DispatcherHandle,
     shards: Vec<Arc<Turns>>,
     setting: MemoryBudget,
+    latest: Arc<Mutex<Option<ResourceUsage>>>,
 ) {
     let mut host = HostLimit {
         bytes: process::machine().process_bytes_max,
@@ -178,6 +181,7 @@ pub(crate) async fn watch(
         // The OOM killer counts reusable memory too.
         let total = resident.with_sockets(sockets, host_bytes);
         let Usage { used, budget } = own.fuller(total);
+        *locked(&latest) = Some(ResourceUsage::new(Resource::Memory, used, Some(budget)));
         let next = pressure_of(own, total, pressure);
         let ceiling = resident.used + own.room().min(total.room());
         process::set_memory_state(ceiling.min(own.budget), next >= MemoryPressure::Critical);

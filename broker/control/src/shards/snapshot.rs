@@ -10,6 +10,7 @@ use shard_runtime::{
     BoundListener, GatewayMetrics, IoBackend, QuicMetrics, StoreMetrics, TurnTimes, Turns,
 };
 
+use super::usage::ResourceUsage;
 use crate::access::AuthStats;
 use crate::backup::PendingRestore;
 use crate::process::ProcessMetrics;
@@ -31,6 +32,8 @@ pub struct Node {
     pub listeners: Vec<BoundListener>,
     /// The process's limit on open files, which bounds connections.
     pub open_files_max: u64,
+    /// The connections that fit below that limit.
+    pub connections_max: u64,
     /// The I/O backend of the shards.
     pub io: IoBackend,
 }
@@ -107,6 +110,10 @@ pub struct Snapshot {
     pub process: ProcessMetrics,
     /// The store's metrics; `None` if there is no store or it is closing.
     pub store: Option<StoreMetrics>,
+    /// The usage of each limited resource that this node has.
+    pub usage: Vec<ResourceUsage>,
+    /// Messages that wait for the actions of bridges.
+    pub queued_for_bridges: u64,
     /// The highest value seen of each gauge.
     pub peaks: Gauges,
     /// Whether the broker accepts clients. False until all listeners are open, and during shutdown.
@@ -193,6 +200,12 @@ impl Snapshot {
             sum.add(&shard.latencies);
         }
         sum
+    }
+
+    /// Messages that wait for sessions or bridges.
+    #[must_use]
+    pub fn queued_messages(&self) -> u64 {
+        self.gauges().queued_messages + self.queued_for_bridges
     }
 
     /// Gauges of all shards that answered, added up.

@@ -67,7 +67,7 @@ def test_a_rollback_stops_the_demo_and_its_stream_can_be_deleted(broker):
 
 @pytest.mark.config({"store.enabled": False})
 def test_the_demo_needs_no_store_and_says_what_the_acl_denies(broker):
-    broker.expect_log("denied|publishes_failing")
+    broker.expect_log("denied")
     save_form(broker, "sources", "file")
     ran = broker.cli("demo", "--config", str(broker.config_file()))
     assert ran.returncode == 1 and "subscription refused" in ran.stderr

@@ -36,14 +36,15 @@ def test_failures_of_clients_raise_alarms_with_an_example(broker):
         refused = broker.dial()
         refused.send(wire.connect(wire.V5, "x" * 24))
         assert refused.expect(wire.CONNACK).code == 0x85
-    assert alarm(broker, "publishes_failing") == ("critical", "not_authorized", "client sensor, topic closed")
+    assert alarm(broker, "publishes_denied") == ("warning", "not_authorized", "client sensor, topic closed")
     assert alarm(broker, "deliveries_failing") == ("critical", "too_large", "client small, topic open")
     _, cause, example = alarm(broker, "connects_failing")
     assert cause == "client_id" and example.startswith(f"client {'x' * 24}, address 127.0.0.1")
-    assert "connects_failing" in ok(broker, "GET", "/nodes")[0]["critical_alarms"]
+    critical = ok(broker, "GET", "/nodes")[0]["critical_alarms"]
+    assert "connects_failing" in critical and "publishes_failing" not in critical
     assert "critical     connects_failing" in run(broker, "status")
     assert "critical connects_failing" in broker.cli("alarms", "--config", str(broker.config_file())).stdout
-    assert broker.metrics()["skein_critical_alarms"] >= 3
+    assert broker.metrics()["skein_critical_alarms"] == len(critical) >= 2
 
 
 def test_a_failing_rule_and_an_action_that_rejects_a_tenth_raise_alarms(broker, target):

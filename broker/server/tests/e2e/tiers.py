@@ -207,6 +207,7 @@ VARIANTS = (
     "test_gateway_lwm2m.py::test_across_a_cluster",
     "test_gateway_mqtt_sn.py::test_across_a_cluster",
     "test_gateway_stomp.py::test_messages_cross_a_cluster",
+    "test_headroom.py::test_a_cluster_shows_its_fullest_node_and_names_a_dead_one",
     "test_inspection.py::test_inspection_spans_the_cluster_and_admits_a_dead_node",
     "test_offline_sessions.py::test_imports_reach_their_leaders_and_survive_a_lost_node",
     "test_random_use.py::test_one_seed[three_nodes]",
@@ -319,7 +320,7 @@ AREAS = {
         bridge edge emqx_services exhook formats plugin rule_
     """,
     "management": """
-        alarm api changes config containers counters cutover demo emqx everyday example files first_day guide health
+        alarm api changes config containers counters cutover demo emqx everyday example files first_day guide health headroom
         inspection journal live_settings loadgen migrate monitoring observability operating pages process reference
         remote request reverse_proxy service terminal tutorial why
     """,
@@ -404,6 +405,7 @@ CHANGING_CLUSTERS = (
     "test_containers.py::test_waiting_for_an_evacuation_ends_at_the_timeout",
     "test_containers.py::test_the_nodes_of_the_compose_file_form_a_cluster",
     "test_disk.py::test_a_node_with_a_failed_fsync",
+    "test_headroom.py::test_a_cluster_shows_its_fullest_node_and_names_a_dead_one",
     "test_inspection.py::test_inspection_spans_the_cluster_and_admits_a_dead_node",
     "test_offline_sessions.py::test_imports_reach_their_leaders_and_survive_a_lost_node",
     "test_plugins.py::test_an_install_and_an_upgrade_reach_all_nodes_and_those_that_join_later",

@@ -198,6 +198,7 @@ impl Engine {
             routes_cached: self.router.routes().len() as u64,
             queued_messages: self.clients.queued,
             waiting_bytes: self.clients.store.quota().bytes(),
+            waiting_limit_bytes: self.clients.store.quota().limit().unwrap_or(0),
             memory_pressure: self.clients.memory.pressure().level(),
             nodes_filters: self.router.interest().remote_filter_count() as u64,
             nodes_unknown: self.router.interest().unknown_peer_count() as u64,

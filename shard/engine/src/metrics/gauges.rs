@@ -49,6 +49,8 @@ gauges! {
     queued_messages = "queued_messages.count", "Messages in sessions' queues";
     /// Bytes queued on disk for offline clients.
     waiting_bytes = "waiting.bytes", "Bytes queued on disk for offline clients";
+    /// The limit on those bytes, without the share of follower copies; 0 if there is none.
+    waiting_limit_bytes = "waiting.limit.bytes", "Limit on the bytes queued on disk for the sessions of this node, or 0 without a limit";
     /// How near the process is to its memory limit: 0 normal, 1 high, 2 critical.
     memory_pressure = "memory.pressure", "Memory pressure by node.max_memory: 0 normal, 1 high, 2 critical";
     /// Filters of other nodes that are known here.

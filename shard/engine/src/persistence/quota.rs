@@ -74,6 +74,11 @@ impl Quota {
         self.bytes
     }
 
+    /// The limit on them, if there is one.
+    pub(crate) fn limit(&self) -> Option<u64> {
+        (self.configured_max < u64::MAX).then_some(self.max)
+    }
+
     /// The tenant that a session is charged to.
     #[inline]
     pub(crate) fn tenant_of(&self, client: &ClientId) -> TenantId {

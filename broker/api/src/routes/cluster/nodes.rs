@@ -2,7 +2,9 @@
 
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use broker_control::{Authenticated, BrokerHandle, MemberState, MemberView, NotReady, Snapshot};
+use broker_control::{
+    Authenticated, BrokerHandle, MemberState, MemberView, NotReady, ResourceUsage, Snapshot,
+};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -53,6 +55,9 @@ struct NodeMetrics {
     memory_used: u64,
     /// Available memory in bytes: the machine's, or the cgroup's limit
     memory_total: u64,
+    /// The usage of each limited resource that the node has. A node before 0.6.0 does not report it
+    #[schema(required = false)]
+    usage: Vec<UsageView>,
     /// Always `Opensource`
     edition: &'static str,
     /// The machine's load average over one minute
@@ -61,6 +66,30 @@ struct NodeMetrics {
     load5: f64,
     /// The load average over fifteen minutes
     load15: f64,
+}
+
+/// The used part of a resource, and its limit. Except for `connections`, both are in bytes
+#[derive(Serialize, ToSchema)]
+#[schema(as = ResourceUsage)]
+struct UsageView {
+    /// `connections`, `memory`, `disk`, `queues` (of sessions, on disk) or `buffer` (the fullest of an action)
+    resource: &'static str,
+    used: u64,
+    /// Null if it is unlimited
+    limit: Option<u64>,
+    /// The listener or action whose limit this is, if any
+    subject: Option<String>,
+}
+
+impl From<&ResourceUsage> for UsageView {
+    fn from(usage: &ResourceUsage) -> Self {
+        Self {
+            resource: usage.resource.name(),
+            used: usage.used,
+            limit: usage.limit,
+            subject: usage.subject.clone(),
+        }
+    }
 }
 
 /// Why a node is not ready
@@ -99,6 +128,7 @@ impl From<&Snapshot> for Node {
                 open_fds: snapshot.process.open_files,
                 memory_used: snapshot.process.resident_bytes,
                 memory_total,
+                usage: snapshot.usage.iter().map(Into::into).collect(),
                 edition: "Opensource",
                 load1: load[0],
                 load5: load[1],

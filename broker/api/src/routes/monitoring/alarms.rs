@@ -89,6 +89,7 @@ enum AlarmCode {
     PartitionsUnderReplicated,
     TooFewRacks,
     Plugin,
+    PublishesDenied,
     PublishesFailing,
     QueueFull,
     RestorePending,

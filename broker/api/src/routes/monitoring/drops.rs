@@ -94,7 +94,7 @@ struct DropCount {
     /// For `no_subscribers`: the part of `count` that a rule passed to an action or republished
     #[serde(skip_serializing_if = "Option::is_none")]
     consumed_by_rules: Option<u64>,
-    /// At most five, the newest first
+    /// At most five, the newest first. None is a message that a rule consumed
     examples: Vec<DropExample>,
 }
 
@@ -102,7 +102,7 @@ struct DropCount {
 #[derive(Serialize, ToSchema)]
 struct DropExample {
     node: String,
-    /// Missing if the session has ended, belongs to an isolated tenant, or is on another shard than the drop
+    /// A sample lacks it if the client belongs to an isolated tenant, or is on another shard than the drop
     #[serde(skip_serializing_if = "Option::is_none")]
     clientid: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -52,8 +52,10 @@ pub(crate) struct Current {
     subscriptions: u64,
     shared_subscriptions: u64,
     retained_msg_count: u64,
-    /// Messages queued in memory or on disk
+    /// Messages queued in memory or on disk, for sessions and bridges
     queued_messages: u64,
+    /// The part of `queued_messages` that waits for the actions of bridges
+    queued_for_bridges: u64,
     /// Uptime in seconds
     node_uptime: u64,
     received_msg_rate: u64,
@@ -120,7 +122,8 @@ async fn current(broker: &BrokerHandle) -> Result<Json<Current>, Problem> {
         subscriptions: gauges.subscriptions,
         shared_subscriptions: gauges.subscriptions_shared,
         retained_msg_count: gauges.retained,
-        queued_messages: gauges.queued_messages,
+        queued_messages: snapshot.queued_messages(),
+        queued_for_bridges: snapshot.queued_for_bridges,
         node_uptime: snapshot.uptime().as_secs(),
         received_msg_rate: rate(latest.received),
         sent_msg_rate: rate(latest.sent),

@@ -22,6 +22,14 @@ impl Scrape {
         self.0.get(name).copied().unwrap_or_default()
     }
 
+    /// The sum of all series of a metric with labels.
+    pub(super) fn sum(&self, name: &str) -> f64 {
+        let start = format!("{name}{{");
+        let all = self.0.range(start.clone()..);
+        let all = all.take_while(|(name, _)| name.starts_with(&start));
+        all.fold(0.0, |sum, (_, value)| sum + value)
+    }
+
     /// How many shards there are.
     pub(super) fn shards(&self) -> usize {
         let up = self.0.range("skein_shard_up{".to_owned()..);

@@ -5,14 +5,15 @@ use core::fmt;
 use super::Snapshot;
 use super::scrape::Delta;
 use super::traffic::{Load, Traffic};
+use super::usage;
 use crate::escape::one_line;
 
 /// The content of one screen.
 pub(super) struct Screen {
     /// Summary lines.
     pub(super) lines: Vec<String>,
-    /// Shards, latencies, slow subscribers, top clients and top topics.
-    pub(super) panels: [Panel; 5],
+    /// Resource usage, shards, latencies, slow subscribers, top clients and top topics.
+    pub(super) panels: [Panel; 6],
 }
 
 /// A table.
@@ -42,6 +43,7 @@ impl Screen {
         Self {
             lines: summary_lines(delta),
             panels: [
+                usage::panel(&now.nodes),
                 shards(delta),
                 Panel {
                     head: &["LATENCY", "50%", "99%"],
@@ -71,6 +73,7 @@ fn summary_lines(delta: Delta<'_>) -> Vec<String> {
     let whole = |name: &str| format!("{:.0}", now.value(name));
     let rate = |name: &str| format!("{:.0}", delta.rate(name));
     let label = |label: &str| now.label("skein_info", label).unwrap_or_default();
+    let for_bridges = now.sum("skein_action_queuing") + now.sum("skein_action_inflight");
     vec![
         format!(
             "{} {}, up {}, {:.0} % of a processor, {} of memory",
@@ -81,12 +84,12 @@ fn summary_lines(delta: Delta<'_>) -> Vec<String> {
             format_bytes(now.value("process_resident_memory_bytes")),
         ),
         format!(
-            "{} clients, {} sessions, {} subscriptions, {} retained, {} waiting",
+            "{} clients, {} sessions, {} subscriptions, {} retained, {:.0} waiting ({for_bridges:.0} for bridges)",
             whole("mqtt_live_connections"),
             whole("mqtt_sessions"),
             whole("mqtt_subscriptions"),
             whole("mqtt_retained"),
-            whole("mqtt_queued_messages"),
+            now.value("mqtt_queued_messages") + for_bridges,
         ),
         format!(
             "{} messages/s in, {} out, {} dropped; {}/s in, {}/s out",
@@ -163,12 +166,13 @@ fn format_uptime(seconds: f64) -> String {
     }
 }
 
-fn format_bytes(count: f64) -> String {
+pub(super) fn format_bytes(count: f64) -> String {
     let units = ["B", "KB", "MB", "GB"];
     let mut left = count;
     for unit in units {
         if left < 1024.0 {
-            return format!("{left:.0} {unit}");
+            let decimals = usize::from(unit == "GB");
+            return format!("{left:.decimals$} {unit}");
         }
         left /= 1024.0;
     }
@@ -220,6 +224,7 @@ mod tests {
                 "skein_info{{version=\"0.1.0\",node=\"n\"}} 1\nskein_uptime_seconds {uptime}\nskein_shard_up{{shard=\"0\"}} 1\n\
                  skein_shard_messages_received_total{{shard=\"0\"}} {received}\nmqtt_messages_received_total {received}\n"
             )),
+            nodes: Vec::new(),
             slow: vec![serde_json::json!({"clientid": "c", "timespan": 700, "topic": "a/b"})],
         };
         let text = Screen::of(&snapshot(60, 0), &snapshot(62, 20), None).to_string();
@@ -239,7 +244,7 @@ mod tests {
         assert_eq!(format_latency(Some(f64::INFINITY)), "longer");
         assert_eq!(
             [0.0, 2048.0, 3e9].map(format_bytes),
-            ["0 B", "2 KB", "3 GB"]
+            ["0 B", "2 KB", "2.8 GB"]
         );
         assert_eq!(
             [59.0, 7200.0, 864_000.0].map(format_uptime),

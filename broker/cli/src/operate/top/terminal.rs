@@ -74,16 +74,18 @@ fn is_quit_key(event: &Event) -> bool {
 }
 
 fn draw(frame: &mut Frame<'_>, screen: &Screen) {
-    let [shards, times, slow, clients, topics] = &screen.panels;
+    let [usage, shards, times, slow, clients, topics] = &screen.panels;
     let height = |lines: usize| Constraint::Length(u16::try_from(lines + 1).unwrap_or(u16::MAX));
     let rows = [
         height(screen.lines.len()),
+        height(usage.rows.len() + 1),
         height(shards.rows.len() + 1),
         height(times.rows.len().max(slow.rows.len()) + 1),
         Constraint::Fill(1),
     ];
-    let [top, first, second, third] = Layout::vertical(rows).areas(frame.area());
+    let [top, resources, first, second, third] = Layout::vertical(rows).areas(frame.area());
     frame.render_widget(Paragraph::new(screen.lines.join("\n")), top);
+    show(frame, usage, resources);
     show(frame, shards, first);
     for (area, left, right) in [(second, times, slow), (third, clients, topics)] {
         let halves = Layout::horizontal([Constraint::Fill(1), Constraint::Fill(1)]).spacing(2);
@@ -131,6 +133,7 @@ mod tests {
         let text: String = buffer.content().iter().map(Cell::symbol).collect();
         for word in [
             "0 clients",
+            "FULLEST NODE",
             "TO OTHERS/S",
             "client connect",
             "SLOW SUBSCRIBER",

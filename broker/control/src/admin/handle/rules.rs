@@ -9,7 +9,7 @@ use tokio::sync::{broadcast, mpsc};
 use wire_message::ShardId;
 
 use super::BrokerHandle;
-use crate::admin::state::{MetricsSource, OutcomesSource};
+use crate::admin::state::{BacklogSource, MetricsSource, OutcomesSource};
 use crate::monitoring::Alarm;
 use crate::sync::locked;
 
@@ -49,6 +49,11 @@ impl BrokerHandle {
     /// Adds operations whose failure rates raise alarms.
     pub fn add_outcomes(&self, source: OutcomesSource) {
         locked(&self.0.outcomes_sources).push(source);
+    }
+
+    /// Sets where snapshots learn what waits for bridges. Only the first call has an effect.
+    pub fn set_backlog_source(&self, source: BacklogSource) {
+        _ = self.0.usage_sources.backlog.set(source);
     }
 
     /// Subscribes to alarms being activated and cleared.

@@ -10,6 +10,7 @@ use crate::shards::DispatcherHandle;
 
 const CONNECTS: &str = "connects_failing";
 const PUBLISHES: &str = "publishes_failing";
+const DENIALS: &str = "publishes_denied";
 const DELIVERIES: &str = "deliveries_failing";
 
 /// The outcomes that the shards count. What a client, a filter or a drain asks for is no failure.
@@ -36,8 +37,9 @@ pub(crate) fn client_outcomes(all: &Counters) -> Vec<Outcomes> {
         + all.messages_dropped_backlog_full
         + all.messages_dropped_filtered;
     let unpublished = all.messages_dropped.saturating_sub(accepted);
+    // A denial is the ACL at work, and no fault of the node.
+    let denied = all.packets_publish_auth_error;
     let publishes = [
-        ("not_authorized", all.packets_publish_auth_error),
         ("invalid", all.packets_publish_error),
         ("quota", all.packets_publish_quota_exceeded),
         ("queue_full", all.messages_refused_queue_full),
@@ -63,11 +65,20 @@ pub(crate) fn client_outcomes(all: &Counters) -> Vec<Outcomes> {
             (all.client_connected + refused, refused),
             &connects,
         ),
+        Outcomes {
+            excluded: denied,
+            ..outcomes(
+                PUBLISHES,
+                "publishes",
+                (all.messages_received, unpublished),
+                &publishes,
+            )
+        },
         outcomes(
-            PUBLISHES,
+            DENIALS,
             "publishes",
-            (all.messages_received, unpublished),
-            &publishes,
+            (all.messages_received, denied),
+            &[("not_authorized", denied)],
         ),
         outcomes(
             DELIVERIES,
@@ -86,7 +97,7 @@ pub(crate) async fn find_example(
 ) -> Option<String> {
     let cause = match (&*rate.alarm, rate.top_reason) {
         (CONNECTS, _) => None,
-        (PUBLISHES, "not_authorized") => Some(Cause::PublishDenied),
+        (DENIALS, _) => Some(Cause::PublishDenied),
         (PUBLISHES, _) => Some(Cause::PublishRefused),
         (DELIVERIES, "queue_full") => Some(Cause::QueueFull),
         (DELIVERIES, "waiting_full") => Some(Cause::WaitingFull),
@@ -132,6 +143,9 @@ fn join(parts: impl IntoIterator<Item = Option<String>>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use core::time::Duration;
+
+    use super::super::FailureRates;
     use super::*;
 
     #[test]
@@ -148,6 +162,24 @@ mod tests {
         all.refusals[RefusalCause::Redirected as usize] = 10;
         all.refusals[RefusalCause::Credentials as usize] = 1;
         let failed: Vec<_> = client_outcomes(&all).iter().map(|it| it.failed).collect();
-        assert_eq!(failed, [1, 2, 3]);
+        assert_eq!(failed, [1, 2, 0, 3]);
+    }
+
+    #[test]
+    fn denials_have_their_own_alarm_and_hide_no_later_failure() {
+        let (mut all, mut rates) = (Counters::default(), FailureRates::default());
+        // A denial that disconnects its client is not counted as a dropped message.
+        for (minute, dropped, denied, expected) in [
+            (0, 50, 50, DENIALS),
+            (2, 0, 50, DENIALS),
+            (4, 50, 0, PUBLISHES),
+        ] {
+            all.messages_received += 100;
+            all.messages_dropped += dropped;
+            all.packets_publish_auth_error += denied;
+            let found = rates.update(client_outcomes(&all), Duration::from_mins(minute));
+            let alarms: Vec<_> = found.iter().map(|it| &*it.alarm).collect();
+            assert_eq!(alarms, [expected]);
+        }
     }
 }

@@ -15,7 +15,7 @@ use super::Expiry;
 use crate::cluster::{ClusterView, MemberState, PartitionsView};
 use crate::monitoring::history::difference::store_latency;
 use crate::process::MachineMetrics;
-use crate::shards::Snapshot;
+use crate::shards::{ResourceUsage, Snapshot};
 
 /// The alarm thresholds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -228,11 +228,15 @@ fn store(observation: &Observation<'_>, limits: &AlarmLimits) -> Vec<Condition> 
         } else {
             State::Neutral
         };
-        let megabytes = space.free_bytes >> 20;
-        let (used, budget) = (space.tables_bytes >> 20, store.budget_bytes >> 20);
-        let message = format!(
-            "the disk has {megabytes} MB free, and the store uses {used} MB of {budget} MB; at that limit, publishes are refused"
-        );
+        let (free, reserve) = (space.free_bytes >> 20, space.reserve_bytes >> 20);
+        let message = match ResourceUsage::of_disk(store) {
+            Some(usage) if space.free_bytes > space.reserve_bytes => format!(
+                "the disk has {free} MB free, and the store uses {usage}; at that limit, publishes are refused"
+            ),
+            _ => format!(
+                "the disk has {free} MB free, but `store.reserve_bytes` is {reserve} MB; publishes that must be stored are refused"
+            ),
+        };
         let condition = Condition::new("store_nearly_full", state, message);
         conditions.push(condition.with("free_bytes", space.free_bytes));
         let count = space.quarantined;

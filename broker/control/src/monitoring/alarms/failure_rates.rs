@@ -32,6 +32,8 @@ pub struct Outcomes {
     pub attempts: u64,
     /// Failures. This is needed only if `reasons` does not cover all.
     pub failed: u64,
+    /// The part of `failed` that another alarm reports, and that does not count for this one.
+    pub excluded: u64,
     /// Failures by reason.
     pub reasons: BTreeMap<&'static str, u64>,
     /// A recent failure of each reason, if one is at hand.
@@ -53,7 +55,8 @@ impl Counts {
             let earlier = before.reasons.get(reason).copied().unwrap_or(0);
             counts.add(reason, total.saturating_sub(earlier));
         }
-        let failed = now.failed.saturating_sub(before.failed);
+        let excluded = now.excluded.saturating_sub(before.excluded);
+        let failed = now.failed.saturating_sub(before.failed + excluded);
         counts.add(OTHER, failed.saturating_sub(counts.failed()));
         counts.attempts = now
             .attempts

@@ -30,7 +30,7 @@ pub(crate) fn sample(before: Option<&Snapshot>, now: &Snapshot) -> Sample {
         subscriptions: gauges.subscriptions,
         shared_subscriptions: gauges.subscriptions_shared,
         retained_msg_count: gauges.retained,
-        queued_messages: gauges.queued_messages,
+        queued_messages: now.queued_messages(),
         waiting_bytes: gauges.waiting_bytes,
         cpu_ms: u64::try_from(cpu.as_millis()).unwrap_or(u64::MAX),
         memory_used: now.process.resident_bytes,

@@ -96,6 +96,7 @@ const texts = (args: Alarm["args"]): Record<Exclude<Schemas["AlarmCode"], "other
   stream_deletion_pending: [t("Deletion pending"), t("A configuration change deletes messages within 24 hours.")],
   config_not_shared: [t("Configuration not shared"), t("This node has settings that the cluster does not have.")],
   connects_failing: [t("Clients cannot connect"), failureRate(args)],
+  publishes_denied: [t("Publishes denied"), failureRate(args)],
   publishes_failing: [t("Publishes fail"), failureRate(args)],
   deliveries_failing: [t("Deliveries fail"), failureRate(args)],
   rule_failing: [t("Rule failing"), failureRate(args)],

@@ -136,7 +136,7 @@ export function describeDrop(reason: Schemas["DropReason"]): Explanation {
     no_subscribers: [
       t("No subscribers"),
       t(
-        "No subscription matched. This includes messages that a rule filtered out or failed on, and the examples also include those that rules took. A rule on $events/message_dropped shows them all.",
+        "No subscription matched. This includes messages that a rule filtered out or failed on. A rule on $events/message_dropped shows them all.",
       ),
     ],
     message_expired: [t("Expired before routing"), t("The message expired before it reached a queue.")],

@@ -59,6 +59,8 @@ fn healthy() -> Sampled {
 fn snapshot() -> Snapshot {
     Snapshot {
         restore: None,
+        usage: Vec::new(),
+        queued_for_bridges: 0,
         not_ready: None,
         critical_alarms: Vec::new(),
         node: Node {
@@ -70,6 +72,7 @@ fn snapshot() -> Snapshot {
             started: SystemTime::UNIX_EPOCH,
             listeners: Vec::new(),
             open_files_max: 100,
+            connections_max: 67,
         },
         now: SystemTime::UNIX_EPOCH + Duration::from_hours(1000),
         peaks: shard_engine::Gauges::default(),
@@ -118,6 +121,33 @@ fn evaluate(change: impl FnOnce(&mut Sampled)) -> Vec<(String, State)> {
     let all = conditions(&observation, machines, &[expiry], &LIMITS).into_iter();
     let unhealthy = all.filter(|condition| condition.state != State::Good);
     unhealthy.map(|it| (it.name.into(), it.state)).collect()
+}
+
+#[test]
+fn a_disk_below_the_reserve_is_described_by_the_reserve() {
+    let message = |free_mb: u64| {
+        let mut now = snapshot();
+        store(&mut now)
+            .space
+            .as_mut()
+            .expect("it is known")
+            .free_bytes = free_mb << 20;
+        let observation = Observation {
+            before: None,
+            now: &now,
+            cluster: None,
+        };
+        let mut all = super::store(&observation, &LIMITS).into_iter();
+        let found = all.find(|it| &*it.name == "store_nearly_full");
+        found.expect("the space is known").message
+    };
+    let below = message(704);
+    assert!(
+        below.contains("704 MB free, but `store.reserve_bytes` is 1024 MB"),
+        "{below}"
+    );
+    let above = message(1524);
+    assert!(above.contains("uses 0 B of 500.0 MiB (0%)"), "{above}");
 }
 
 fn store(now: &mut Snapshot) -> &mut StoreMetrics {

@@ -22,7 +22,7 @@ function examples({ examples }: Schemas["DropCount"]) {
   ));
 }
 
-/** Leaves out the messages that rules took. If no other remains, the examples are of those too. */
+/** Leaves out the messages that rules took. */
 function withoutConsumed(row: Schemas["DropCount"]) {
   if (!row.consumed_by_rules) return [row];
   return row.count > row.consumed_by_rules ? [{ ...row, count: row.count - row.consumed_by_rules }] : [];
@@ -35,10 +35,7 @@ export function Drops() {
     <Page title={t("Dropped messages")} about={t("Why messages were not delivered, since the start of each node.")}>
       {consumed && (
         <Banner tone="muted">
-          {t(
-            "Messages without a subscriber that rules took: {n}. They are not counted here, but can be among the examples.",
-            { n: count(consumed) },
-          )}
+          {t("Messages without a subscriber that rules took: {n}. They are not counted here.", { n: count(consumed) })}
         </Banner>
       )}
       <Card flush>

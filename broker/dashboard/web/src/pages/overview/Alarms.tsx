@@ -36,6 +36,7 @@ export function alarmPage({ code, args }: Schemas["Alarm"]) {
     partitions_under_replicated: "/nodes",
     too_few_racks: "/nodes",
     plugin: "/plugins",
+    publishes_denied: "/drops",
     publishes_failing: "/drops",
     source: "/sources",
   };

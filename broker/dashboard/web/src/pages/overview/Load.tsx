@@ -65,45 +65,34 @@ export function Load({ others }: { others: string[] }) {
         actions={others.length > 0 && <Filter name="node" label={t("This node")} options={others} />}
       >
         <Loaded query={scrapes}>
-          {({ now, before }) => {
-            const shards = shardLoad(now, before);
-            const total = Math.max(
-              1,
-              shards.reduce((sum, shard) => sum + shard.connections, 0),
-            );
-            return (
-              <Table
-                rows={shards}
-                empty={t("No data yet.")}
-                columns={[
-                  [
-                    t("Shard"),
-                    (row) => (
-                      <Status tone={row.isHealthy ? "good" : "bad"}>
-                        {row.shard} {!row.isHealthy && t("Overloaded")}
-                      </Status>
-                    ),
-                  ],
-                  [
-                    t("Connections"),
-                    (row) => (
-                      <div className="row">
-                        <Progress
-                          w={70}
-                          size="sm"
-                          aria-label={t("Connections")}
-                          value={(100 * row.connections) / total}
-                        />
-                        {count(row.connections)}
-                      </div>
-                    ),
-                  ],
-                  [t("In/s"), (row) => count(row.received), "number"],
-                  [t("Out/s"), (row) => count(row.sent), "number"],
-                ]}
-              />
-            );
-          }}
+          {({ now, before }) => (
+            <Table
+              rows={shardLoad(now, before)}
+              empty={t("No data yet.")}
+              columns={[
+                [
+                  t("Shard"),
+                  (row) => (
+                    <Status tone={row.isHealthy ? "good" : "bad"}>
+                      {row.shard} {!row.isHealthy && t("Overloaded")}
+                    </Status>
+                  ),
+                ],
+                [
+                  t("Busy"),
+                  ({ busy }) => (
+                    <div className="row">
+                      <Progress w={70} size="sm" aria-label={t("Busy")} value={busy ?? 0} />
+                      {busy === undefined ? NONE : `${busy}%`}
+                    </div>
+                  ),
+                ],
+                [t("Connections"), (row) => count(row.connections), "number"],
+                [t("In/s"), (row) => count(row.received), "number"],
+                [t("Out/s"), (row) => count(row.sent), "number"],
+              ]}
+            />
+          )}
         </Loaded>
       </Card>
     </div>

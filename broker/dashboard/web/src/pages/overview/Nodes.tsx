@@ -6,9 +6,16 @@ import { Command, Delete } from "../../ui/controls";
 import { bytes, count, duration } from "../../ui/format";
 import { Card, Health, Mono, Page, Tags } from "../../ui/layout";
 import { QueryTable, Table } from "../../ui/Table";
+import { describeUsage } from "./Headroom";
 import { NodeHealth } from "./NodeHealth";
 import { Drain } from "./Drain";
 import { Partitions, type PartitionSummary } from "./Partitions";
+import { usageOf } from "./usage";
+
+function usage(node: Schemas["Node"], resource: string) {
+  const found = usageOf(node, resource);
+  return found && describeUsage(found);
+}
 
 export function NodeTable({ drainable }: { drainable?: string[] }) {
   const self = useGet("/cluster").data?.self;
@@ -30,7 +37,8 @@ export function NodeTable({ drainable }: { drainable?: string[] }) {
         [t("I/O backend"), (row) => row.io],
         [t("Uptime"), (row) => duration(row.uptime)],
         [t("Connections"), (row) => count(row.live_connections), "number"],
-        [t("Memory"), (row) => bytes(row.memory_used), "number"],
+        [t("Memory"), (row) => usage(row, "memory") ?? bytes(row.memory_used), "number"],
+        [t("Disk"), (row) => usage(row, "disk"), "number"],
         [t("Open files"), (row) => `${count(row.open_fds)} / ${count(row.max_fds)}`, "number"],
       ]}
       controls={drainable && (({ node }) => drainable.includes(node) && <Drain node={node} />)}

@@ -14,6 +14,7 @@ import { perform } from "../../ui/overlays";
 import { Loaded } from "../../ui/states";
 import { alarmPage, alarmTone } from "./Alarms";
 import { Chart } from "./Chart";
+import { Headroom } from "./Headroom";
 import { resample, type Step } from "./history";
 import { Load } from "./Load";
 import { NodeTable } from "./Nodes";
@@ -157,10 +158,17 @@ export function Overview() {
                 [t("Messages in/s"), count(now.received_msg_rate), `${bytes(now.received_bytes_rate)}/s`],
                 [t("Messages out/s"), count(now.sent_msg_rate), `${bytes(now.sent_bytes_rate)}/s`],
                 [t("Subscriptions"), count(now.subscriptions), t("{n} topic filters", { n: count(now.topics) })],
-                [t("Queued"), count(now.queued_messages), t("{n} retained", { n: count(now.retained_msg_count) })],
+                [
+                  t("Queued"),
+                  count(now.queued_messages),
+                  now.queued_for_bridges > 0
+                    ? t("{n} for bridges", { n: count(now.queued_for_bridges) })
+                    : t("{n} retained", { n: count(now.retained_msg_count) }),
+                ],
                 [t("Broker CPU"), `${now.cpu_use}%`, bytes(now.memory_used)],
               ]}
             />
+            <Headroom />
             {history.data?.some((step) => step.incomplete) && (
               <Banner tone="warn">
                 {t("The charts are incomplete: they lack the history of the nodes that do not answer.")}

@@ -33,8 +33,11 @@ export function shardLoad(now: Scrape, before?: Scrape) {
   return shards.map((shard) => {
     const metric = (name: string) => `skein_shard_${name}{shard="${shard}"}`;
     const rate = (name: string) => before && (growth(metric(name), now, before) * 1000) / (now.at - before.at);
+    const busy = rate("turn_seconds_sum");
     return {
       shard,
+      /** The percentage of the time in which its event loop was not idle. */
+      busy: busy === undefined ? undefined : Math.min(100, Math.round(100 * busy)),
       isHealthy: now.samples.get(metric("up")) === 1 && !now.samples.get(metric("overloaded")),
       connections: now.samples.get(metric("connections")) ?? 0,
       received: rate("messages_received_total"),
