@@ -8,6 +8,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
@@ -63,8 +64,8 @@ pub(crate) struct Reclaimer {
 #[derive(Debug, Default)]
 struct Progress {
     pass: Option<Pass>,
-    /// The fewest tombstones since the last pass began.
-    harmless_tombstones: u64,
+    /// The names of the tables when the last pass began, whose tombstones it has measured.
+    measured: BTreeSet<String>,
     /// The end and the duration of the last pass, if it freed little.
     wasted: Option<(Instant, Duration)>,
     /// How often in a row the disk had no room for a step.
@@ -176,11 +177,10 @@ impl Progress {
             let bytes = tables.bytes_of(deletions) + cleared.load(Ordering::Relaxed);
             bytes.min(tables.bytes())
         };
-        self.harmless_tombstones = self.harmless_tombstones.min(tables.tombstones());
         let (is_due, pause_factor) = if let Some(garbage_min) = garbage_min {
-            let new = deletions - self.harmless_tombstones;
+            let new = deletions - tables.tombstones_in(|it| self.measured.contains(&it.name));
             let is_much = garbage(new) >= garbage_min.max(tables.bytes() / 16);
-            (is_much || new >= TOMBSTONES_MIN, 50)
+            (is_much || new >= TOMBSTONES_MIN, 20)
         } else {
             (garbage(deletions) >= URGENT_BYTES_MIN, 4)
         };
@@ -191,7 +191,7 @@ impl Progress {
             for counter in trimmed.into_iter().chain([cleared]) {
                 counter.store(0, Ordering::Relaxed);
             }
-            self.harmless_tombstones = tables.tombstones();
+            self.measured = tables.0.iter().map(|it| it.name.clone()).collect();
             self.pass = Some(Pass {
                 garbage_min,
                 ..Pass::default()
@@ -277,8 +277,12 @@ impl Tables {
     }
 
     fn tombstones(&self) -> u64 {
+        self.tombstones_in(|_| true)
+    }
+
+    fn tombstones_in(&self, is_selected: impl Fn(&&LiveFile) -> bool) -> u64 {
         let upper = self.0.iter().filter(|it| it.level < BOTTOM_LEVEL);
-        upper.map(|it| it.num_deletions).sum()
+        upper.filter(is_selected).map(|it| it.num_deletions).sum()
     }
 
     /// What a tombstone may hide: the largest mean record size of a table, so that a few large messages count among many small ones.

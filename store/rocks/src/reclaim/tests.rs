@@ -1,6 +1,5 @@
 //! Tests of what a round of the reclaimer frees, and of what it leaves in place.
 
-use std::collections::BTreeSet;
 use std::ops::{Bound, ControlFlow};
 
 use rocksdb::perf::set_perf_stats;
@@ -123,6 +122,18 @@ fn a_small_budget_tolerates_less_garbage() {
     for (budget_bytes, left) in [(32 << 20, 14), (1 << 30, 24), (0, 24)] {
         let found = left_after(10, false, budget_bytes);
         assert_eq!(found, left, "with a budget of {budget_bytes}");
+    }
+}
+
+#[test]
+fn a_backlog_that_is_drained_in_parts_frees_each() {
+    let mut rig = large_records();
+    for (deleted, is_urgent, left) in [(0..12, true, 12), (12..18, false, 6), (18..24, false, 0)] {
+        rig.write(deleted, |group, it| {
+            group.delete(Family::Streams, &key(1, it));
+        });
+        rig.round(is_urgent, 32 << 20);
+        assert_eq!(rig.mebibytes(), left);
     }
 }
 
