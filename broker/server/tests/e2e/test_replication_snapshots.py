@@ -1,9 +1,10 @@
-"""A node that has missed more than the logs keep catches up from snapshots."""
+"""A restarted node catches up from the logs, or from snapshots if it has missed more than they keep."""
 
 import random
 
 import pytest
 
+from broker import until
 from replicated import client_led_by, connect, form, leader, wait_until_replicated, wait_until_serving
 from test_cluster_management import settle
 from test_replication import crash
@@ -49,3 +50,31 @@ def test_a_node_that_caught_up_from_snapshots_serves_every_message(start, tmp_pa
         assert client.payloads(len(payloads)) == payloads
         led_by_restarted += leader([stopped, survivor], name) is stopped
     assert led_by_restarted, "no session was loaded from a snapshot"
+
+
+def test_a_log_grows_only_while_a_replica_is_absent(start, tmp_path, idle):
+    *survivors, stopped = nodes = form(start, tmp_path, idle)
+    client = connect(nodes[0], "offline")
+    assert client.subscribe(("data", 1)).codes == [1]
+    client.disconnect()
+    # One partition's share of the 64 MB that a node keeps while all replicas are in sync.
+    share = (64 << 20) // 256
+
+    def publish_four_shares():
+        publisher = connect(nodes[0], "publisher")
+        for _ in range(32):
+            publisher.publish_many([("data", bytes(share // 8))])
+        publisher.disconnect()
+
+    def keep(nodes, least, most):
+        return all(least * share <= it.metrics()["skein_cluster_disk_bytes"] < most * share for it in nodes)
+
+    publish_four_shares()
+    until(lambda: keep(nodes, 0.5, 1.5), "the logs are trimmed")
+    stopped.stop()
+    wait_until_serving(survivors)
+    publish_four_shares()
+    until(lambda: keep(survivors, 4.5, 6), "the logs keep all that the node has missed")
+    stopped.start()
+    wait_until_replicated(nodes)
+    until(lambda: keep(nodes, 0, 1.5), "the logs are trimmed again")
