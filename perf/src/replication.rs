@@ -1,5 +1,6 @@
 //! `perf replication`: persistent sessions on three nodes, compared with one node and with `RabbitMQ`.
 
+mod aged;
 mod rabbitmq;
 pub(crate) mod sessions;
 
@@ -17,6 +18,7 @@ use crate::cluster::nodes::{LinkOptions, Nodes};
 use crate::load::{Load, publishers, warm_up};
 use crate::process::Running;
 use crate::statistics::{median, median_of};
+use aged::AgedOptions;
 use rabbitmq::RabbitMq;
 
 const NODES: usize = 3;
@@ -49,10 +51,15 @@ pub(crate) struct ReplicationOptions {
     /// Offline sessions for a failover of Skein alone; 0 skips that
     #[arg(long, default_value_t = 1_000_000)]
     many_sessions: u32,
+    #[command(flatten)]
+    store: AgedOptions,
 }
 
 pub(crate) fn run(options: &ReplicationOptions) -> Result<()> {
     let bench = Bench::new(&[BROKER, GENERATOR])?;
+    if options.store.aged {
+        return aged::run(&bench, &options.store);
+    }
     let mut table = Table::new("Figure|Skein|RabbitMQ|Ratio");
     // The measurements are slow, so keep the completed rows if one fails.
     let result = compare_traffic(&bench, options, &mut table)

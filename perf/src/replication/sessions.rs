@@ -1,7 +1,9 @@
 //! Many sessions with one subscription each: their memory, and the time to resume them after a kill.
 
+use std::iter::repeat_with;
 use std::net::SocketAddr;
 use std::ops::Range;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -59,13 +61,55 @@ pub(super) fn store(
     interrupt: &Interrupt,
 ) -> Result<(f64, f64)> {
     let (before, began) = (memory(nodes), Instant::now());
-    for_each(nodes, 0..count, concurrency, interrupt, |address, name| {
-        Client::create_offline_session(address, name, &topic(name))
-    })?;
+    create(nodes, 0..count, concurrency, interrupt)?;
     let (time, after) = (began.elapsed(), memory(nodes));
     let [from, to] = [before, after].map(|bytes| Unit::Bytes.format(bytes));
     eprintln!("{count} sessions in {time:.0?}; memory grew from {from} to {to}");
     Ok((after, after - before))
+}
+
+/// Creates the offline sessions with these numbers.
+pub(super) fn create(
+    nodes: &[Running],
+    numbers: Range<u32>,
+    concurrency: usize,
+    interrupt: &Interrupt,
+) -> Result<()> {
+    for_each(nodes, numbers, concurrency, interrupt, |address, name| {
+        Client::create_offline_session(address, name, &topic(name))
+    })?;
+    Ok(())
+}
+
+/// Queues `messages` for the `count` offline sessions, in turn.
+pub(super) fn queue(
+    nodes: &[Running],
+    count: u32,
+    messages: u32,
+    payload: &[u8],
+    interrupt: &Interrupt,
+) -> Result<()> {
+    let (next, publishers) = (AtomicU32::new(0), 0..u32::try_from(CONCURRENCY)?);
+    for_each(
+        nodes,
+        publishers,
+        CONCURRENCY,
+        interrupt,
+        |address, name| {
+            let mut client = Client::connect(address, &format!("to-{name}"))?;
+            let numbers = repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
+            for number in numbers.take_while(|it| *it < messages) {
+                interrupt.check()?;
+                let topic = topic(&client_id(number % count));
+                client.request(
+                    &client::publish(&topic, payload, Qos::AtLeastOnce)?,
+                    &PUBACK,
+                )?;
+            }
+            Ok(())
+        },
+    )?;
+    Ok(())
 }
 
 /// Kills the first node, which founded the cluster. Returns the seconds until each of a sample of
@@ -100,7 +144,7 @@ fn for_each<T: Send>(
 ) -> Result<Vec<T>> {
     let retry = |number: u32| -> Result<T> {
         let address = nodes[usize::try_from(number)? % nodes.len()].address;
-        let (name, deadline) = (format!("device-{number:07}"), Instant::now() + RETRY_TIME);
+        let (name, deadline) = (client_id(number), Instant::now() + RETRY_TIME);
         loop {
             interrupt.check()?;
             match attempt(address, &name) {
@@ -125,6 +169,10 @@ fn for_each<T: Send>(
         }
         Ok(results)
     })
+}
+
+fn client_id(number: u32) -> String {
+    format!("device-{number:07}")
 }
 
 fn topic(name: &str) -> String {
