@@ -15,7 +15,6 @@
 
 #![allow(clippy::disallowed_methods, reason = "stores the log in files")]
 
-mod checksum;
 mod consensus;
 mod discovery;
 #[cfg(test)]

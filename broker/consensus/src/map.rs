@@ -1,14 +1,11 @@
 //! The partition map as a part of the group's state. It has its own version, and no history.
 
 use core::time::Duration;
-use std::io;
 use std::sync::Arc;
 
 use cluster_link::FeatureLevel;
 use serde::{Deserialize, Serialize};
 use shard_replication::{Command, Heartbeat, MapDelta, PartitionMap, Version};
-
-use crate::checksum;
 
 /// How the map is created and maintained.
 #[derive(Clone, Copy, Debug)]
@@ -36,22 +33,6 @@ impl MapId {
         created_ms: 0,
         random: 0,
     };
-
-    /// The content of a file that holds this ID, with a checksum.
-    ///
-    /// # Errors
-    ///
-    /// If it can't be encoded.
-    pub fn to_file(self) -> io::Result<Vec<u8>> {
-        checksum::encode(&self)
-    }
-
-    /// The ID in a file; `None` if that is damaged.
-    #[must_use]
-    pub fn from_file(content: &[u8]) -> Option<Self> {
-        let id = serde_json::from_slice(content).ok();
-        id.filter(|_| !checksum::is_wrong(content))
-    }
 }
 
 /// The group's partition map.

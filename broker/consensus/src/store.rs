@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::log::LogStore;
 pub(crate) use self::machine::{Record, StateMachine};
+use crate::State;
 use crate::raft::validate_membership;
-use crate::{State, checksum};
 
 /// The vote and the log.
 const LOG: &str = "log.json";
@@ -28,6 +28,9 @@ const STATE: &str = "state.json";
 
 /// The state of the group that the member was in before.
 const FORMER_STATE: &str = "former-state.json";
+
+/// Begins the last field of a file: the CRC-32C of all bytes before it. Versions up to 0.5.0 write none, and ignore it.
+const CHECKSUM_FIELD: &str = r#","crc32c":"#;
 
 #[derive(Deserialize, Serialize)]
 struct Stored<T> {
@@ -161,11 +164,20 @@ pub fn read_backup(path: &Path) -> io::Result<Option<State>> {
 
 fn encode(id: u64, level: FeatureLevel, content: &impl Serialize) -> io::Result<Vec<u8>> {
     let format = level.0.into();
-    checksum::encode(&Stored {
+    let mut bytes = serde_json::to_vec(&Stored {
         format,
         id,
         content,
-    })
+    })?;
+    // The closing brace.
+    bytes.pop();
+    bytes.extend(trailer(&bytes).bytes());
+    Ok(bytes)
+}
+
+/// What follows `body` in a file. Its length is constant.
+fn trailer(body: &[u8]) -> String {
+    format!(r#"{CHECKSUM_FIELD}"{:08x}"}}"#, crc32c::crc32c(body))
 }
 
 /// Reads a file, if it exists. Damage is [`ErrorKind::InvalidData`], and another format
@@ -175,7 +187,8 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<Stored<T>>> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         read => read?,
     };
-    if checksum::is_wrong(&bytes) {
+    let (body, end) = bytes.split_at(bytes.len().saturating_sub(trailer(&[]).len()));
+    if end.starts_with(CHECKSUM_FIELD.as_bytes()) && end != trailer(body).as_bytes() {
         let why = format!("the checksum of {} does not match", path.display());
         return Err(io::Error::new(ErrorKind::InvalidData, why));
     }

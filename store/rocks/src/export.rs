@@ -9,8 +9,9 @@ use store_archive::{Attachment, ExportError, Exported};
 use store_model::{Family, Number, Source, Visit};
 
 use crate::data_dir::attachments;
-use crate::import_source::copy::{copy_partitions, read_map_id};
+use crate::import_source::copy::{copy_partitions, mark_incomplete, read_map_id};
 use crate::import_source::{IMPORTS, last_by_scan};
+use crate::partitions::is_incomplete;
 use crate::view::View;
 use crate::{Database, ReadError};
 
@@ -54,10 +55,11 @@ impl Database {
                 if local.has_partitions {
                     let path = &format!("{IMPORTS}/{:016x}", RandomState::new().hash_one(0));
                     let map = read_map_id(data_dir);
-                    replicated =
-                        copy_partitions(&local.view, map.as_deref(), &mut |key, value| {
-                            attach(Attachment::Entry { path, key, value })
-                        })?;
+                    let emit = &mut |key: &[u8], value: &[u8]| {
+                        attach(Attachment::Entry { path, key, value })
+                    };
+                    mark_incomplete(self.lost_blocks() > 0 || is_incomplete(self.path()), emit)?;
+                    replicated = copy_partitions(&local.view, map.as_deref(), emit)?;
                 }
                 Ok(())
             },

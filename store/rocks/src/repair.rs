@@ -146,8 +146,9 @@ fn repair_store(
     let work = to.join(".repair");
     let mut damage = Vec::new();
     let scratch = recover(records, &work, options, &mut damage)?;
+    let is_incomplete = !damage.is_empty() || crate::partitions::is_incomplete(records);
     let replicated = has_replicated(&scratch)?
-        .then(|| scratch.move_partitions(map, !damage.is_empty(), to))
+        .then(|| scratch.move_partitions(map, is_incomplete, to))
         .transpose()?;
     restore_meta(&scratch)?;
     let archive = work.join("archive");

@@ -170,8 +170,8 @@ async fn any_changed_digit_is_damage() {
     let (place, _log, machine) = Builder.build().await.unwrap();
     for path in [LOG, STATE].map(|name| place.path().join(name)) {
         let intact = fs::read(&path).unwrap();
-        let name = intact.len() - checksum::trailer(&[]).len();
-        let is_in_name = |at: &usize| (name..name + checksum::FIELD.len()).contains(at);
+        let name = intact.len() - trailer(&[]).len();
+        let is_in_name = |at: &usize| (name..name + CHECKSUM_FIELD.len()).contains(at);
         for at in (0..intact.len()).filter(|at| intact[*at].is_ascii_digit() && !is_in_name(at)) {
             let mut changed = intact.clone();
             changed[at] ^= 1;
@@ -191,20 +191,4 @@ fn a_file_with_a_checksum_matches_its_sample() {
     assert_eq!(read::<String>(&sample).unwrap().unwrap().content, "content");
     let encoded = encode(7, FeatureLevel(3), &"content").unwrap();
     assert_eq!(encoded, fs::read(sample).unwrap());
-}
-
-#[test]
-fn a_map_id_is_read_with_or_without_a_checksum_unless_it_has_changed() {
-    let id = crate::MapId {
-        created_ms: 17,
-        random: 42,
-    };
-    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/formats/3/partition-map-id");
-    let sample = fs::read_to_string(sample).unwrap();
-    assert_eq!(String::from_utf8(id.to_file().unwrap()).unwrap(), sample);
-    let read = |text: &str| crate::MapId::from_file(text.as_bytes());
-    assert_eq!(read(&sample), Some(id));
-    assert_eq!(read(r#"{"created_ms":17,"random":42}"#), Some(id));
-    assert_eq!(read(&sample.replace(":42", ":43")), None);
-    assert_eq!(read(&sample[1..]), None);
 }

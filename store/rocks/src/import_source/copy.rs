@@ -82,9 +82,7 @@ impl Database {
         data_dir: &Path,
     ) -> io::Result<Counts> {
         let counts = write_source(data_dir, |emit| {
-            if is_incomplete {
-                emit(&[INCOMPLETE_KEY], &[1])?;
-            }
+            mark_incomplete(is_incomplete, emit)?;
             copy_partitions(&View::of(self), map, emit)
         })?;
         let mut group = self.group();
@@ -120,8 +118,16 @@ impl Store {
     }
 }
 
+/// Marks a source whose store `is_damaged`, so that its gaps hide nothing of another copy.
+pub(crate) fn mark_incomplete(is_damaged: bool, emit: &mut Emit<'_>) -> io::Result<()> {
+    if is_damaged {
+        emit(&[INCOMPLETE_KEY], &[1])?;
+    }
+    Ok(())
+}
+
 pub(crate) fn read_map_id(data_dir: &Path) -> Option<Vec<u8>> {
-    fs::read(data_dir.join(MAP_ID)).ok()
+    crate::decode_map_file(&fs::read(data_dir.join(MAP_ID)).ok()?)
 }
 
 /// Creates a source atomically. Its name is the hash of its content, so a repetition adds nothing.

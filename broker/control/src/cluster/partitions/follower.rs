@@ -10,6 +10,7 @@ use std::{fs, io};
 use broker_consensus::{Applied, CommittedMap, Consensus, MapId};
 use shard_replication::{Command, Incarnation, Member, PartitionMap, Registration, Version};
 use shard_runtime::{ClusterCommand, StoreHandle};
+use store_rocks::{decode_map_file, encode_map_file};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -131,7 +132,10 @@ impl MapFollower {
                 return self.leave(last.as_deref(), source, nodes).await;
             }
             // Before any shard writes under the map.
-            let (file, content) = (self.file.clone(), next.id.to_file()?);
+            let (file, content) = (
+                self.file.clone(),
+                encode_map_file(&serde_json::to_vec(&next.id)?),
+            );
             spawn_blocking(move || write_private(&file, &content)).await??;
             self.state.send_modify(|(id, _)| *id = Some(next.id));
         }
@@ -192,7 +196,8 @@ fn load_id(file: &Path) -> io::Result<MapId> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         read => read?,
     };
-    let Some(id) = MapId::from_file(&content) else {
+    let encoded = decode_map_file(&content).unwrap_or_default();
+    let Ok(id) = serde_json::from_slice(&encoded) else {
         warn!(
             code = "map_id_damaged",
             file = %file.display(),
@@ -201,7 +206,7 @@ fn load_id(file: &Path) -> io::Result<MapId> {
         return Ok(MapId::UNKNOWN);
     };
     // Versions up to 0.5.0 write no checksum.
-    let checked = id.to_file()?;
+    let checked = encode_map_file(&encoded);
     if checked != content {
         write_private(file, &checked)?;
     }
