@@ -88,8 +88,7 @@ impl Fault {
                 cut.try_for_each(|(from, to)| network.cut(from, to))
             }
             Kind::Freeze => node.signal(Signal::SIGSTOP),
-            Kind::Kill | Kind::KillAndRedirect | Kind::Wipe => node.kill(),
-            Kind::Damage => node.flush().and_then(|()| node.kill()),
+            Kind::Kill | Kind::KillAndRedirect | Kind::Wipe | Kind::Damage => node.kill(),
             Kind::Restart => node.terminate(),
         }
     }

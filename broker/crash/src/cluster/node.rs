@@ -22,7 +22,7 @@ const WILL_GRACE: (&str, &str) = ("SKEIN__CLUSTER__WILL_GRACE", "2s");
 const REBUILDING: &str = "store_mending";
 
 /// The errors that a node logs when it meets damage.
-const DAMAGE_ERRORS: [&str; 1] = ["block_damaged"];
+const DAMAGE_ERRORS: [&str; 3] = ["disk_failed", "store_failed", "store_unreadable"];
 
 /// A node, running or not.
 pub(super) struct Node {

@@ -211,6 +211,9 @@ impl<'a> Phase<'a> {
 
     /// Injects a fault under load, heals it, and completes all publishes.
     fn inject(&mut self, fault: Fault) -> Result<(), String> {
+        if fault.kind == Kind::Damage {
+            self.cluster.nodes[fault.node].flush()?;
+        }
         self.burst()?;
         self.client_set.log.record(Event::Failover);
         fault.begin(&mut self.cluster.nodes, &self.cluster.network)?;
