@@ -33,7 +33,7 @@ impl Engine {
         if self.has_long_work {
             self.continue_long_work(now, out);
         }
-        self.shard_event(ShardEvent::TurnBegins, now, out);
+        self.shard_event(ShardEvent::TimersDue, now, out);
         let mut budget = TIMERS_PER_TURN_MAX;
         while let Some(timer) = self.clients.poll_timer(now, &mut budget) {
             match timer {

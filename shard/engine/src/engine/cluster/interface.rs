@@ -1,6 +1,8 @@
 //! All that the rest of the engine tells or asks the cluster. Everything else below `cluster` is private to it.
 //!
-//! Each function says what a standalone broker gets, so the standalone path can be read without going deeper.
+//! On a standalone broker, the cluster never makes anything wait, takes no message, and has no work of its own. Questions get the
+//! answers of a healthy node without peers, which supports every feature level. What is marked "only if sessions are replicated" must
+//! not be called there. `Clients::cluster` holds the flags that the message path reads without a call; all are off.
 //!
 //! | Module | Subject |
 //! | --- | --- |

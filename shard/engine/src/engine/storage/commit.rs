@@ -68,7 +68,7 @@ impl Engine {
         clients.counters.store_operations += operations;
     }
 
-    /// Whether [`Self::end_turn`] has something to do.
+    /// Whether [`Self::end_turn`] has writes or reads to submit.
     pub(crate) fn has_turn_to_end(&self) -> bool {
         let journal = self.clients.store.journal();
         journal.has_work()

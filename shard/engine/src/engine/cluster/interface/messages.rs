@@ -54,7 +54,7 @@ impl Engine {
             && !self.cluster.admits_addressed()
     }
 
-    /// Whether a client's message must be parked, because the outbox is full or has an earlier message of that client.
+    /// Whether a client's message must be parked, because the outbox of this shard's partitions is full or has an earlier message of that client.
     #[inline]
     pub(crate) fn waits_for_outbox(
         &mut self,
@@ -149,7 +149,7 @@ impl Engine {
     }
 
     /// Sends an outbox record to the partition of the group member that it is assigned to, and returns what to wait for.
-    /// `None` if there is no room; the internal publishes are then unblocked later.
+    /// `None` if there is no room; the internal publishes are then unblocked later. Only if sessions are replicated.
     pub(crate) fn send_to_member(
         &mut self,
         record: OutboxRecord,
@@ -178,7 +178,7 @@ impl Engine {
 
 impl Cluster {
     /// Makes an internal publish ready once its record in a partition's outbox is committed, and all earlier ones are routed.
-    /// `batch` has the record, unless that was loaded.
+    /// `batch` has the record, unless that was loaded. Only if sessions are replicated.
     pub(crate) fn release_in_order(
         &mut self,
         (item, record, message): (InternalKey, Number, &Message),

@@ -14,7 +14,8 @@ use crate::settings::ShardInfo;
 
 /// The state of this shard.
 impl Cluster {
-    /// Whether stored sessions are replicated, as on every node of a cluster.
+    /// Whether stored sessions are replicated, as on every node of a cluster. Only tests have nodes that route messages without it,
+    /// for which `RouteVersions::is_in_cluster` is true all the same.
     pub(crate) const fn is_replicated(&self) -> bool {
         self.replicated.is_some()
     }

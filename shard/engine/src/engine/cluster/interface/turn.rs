@@ -18,13 +18,13 @@ use crate::routing::PinnedRoute;
 /// What gives the cluster work to do.
 #[derive(Debug)]
 pub(crate) enum ShardEvent<'a> {
-    /// A turn begins.
-    TurnBegins,
+    /// The turn's timers are about to fire. Scans of this shard's filters for other nodes go on.
+    TimersDue,
     /// The cluster's timer has fired.
     Tick,
     /// Work that takes several turns goes on.
     LongWork,
-    /// The turn's writes are about to be submitted.
+    /// The turn's writes are about to be submitted. Other nodes are told of changed filters.
     Committing,
     /// The turn ends. Only if sessions are replicated: the cluster commits it, and turns its batches into log entries.
     TurnEnds,
@@ -40,7 +40,7 @@ pub(crate) enum ShardEvent<'a> {
     LinkDurable(InboundLinkKey),
     /// The route for a message that is sent again is known.
     RetransmissionRouted(&'a PinnedRoute),
-    /// An internal publish has had its turn while an outbox has records.
+    /// An internal publish has had its turn while a partition's outbox has records. Only if sessions are replicated.
     OutboxMoved,
     /// Actions have processed these entries of their buffers, which they got in these leadership terms. A standalone broker removes them all.
     Released(Vec<(Number, Release)>),
@@ -52,7 +52,7 @@ impl Engine {
     #[inline(always)]
     pub(crate) fn shard_event(&mut self, event: ShardEvent<'_>, now: Instant, out: &mut Outputs) {
         match event {
-            ShardEvent::TurnBegins => {
+            ShardEvent::TimersDue => {
                 if self.interest_scan_due().is_some_and(|due| due <= now) {
                     self.scan_interest(out);
                 }
@@ -100,7 +100,7 @@ impl Engine {
     }
 
     /// Completes the request `id` once the filters that `owner` has now are in force on all nodes. If they are those of a
-    /// stored session, that includes the nodes that are rejoining.
+    /// stored session, that includes the nodes that are rejoining, and sessions must be replicated.
     pub(crate) fn await_all_nodes(
         &mut self,
         (owner, id): (ShardId, RequestId),
