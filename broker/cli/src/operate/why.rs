@@ -36,7 +36,9 @@ pub(super) fn why(
     let handshakes = if is_address || presence["connected"] == true {
         Vec::new()
     } else {
-        failed_handshakes(&broker.read("/api/v5/refusals")?, presence)
+        // They are only a hint, so the answer does not depend on them.
+        let refusals = broker.read("/api/v5/refusals").unwrap_or_default();
+        failed_handshakes(&refusals, presence)
     };
     let rules = RuleErrors::read(broker, client, topic);
     why.insert("failed_handshakes".to_owned(), json!(handshakes));
