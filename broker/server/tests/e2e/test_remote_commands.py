@@ -138,7 +138,8 @@ def test_settings_and_acl_rules_reach_a_second_broker_whose_secrets_the_shell_la
     expect(first.folder, local + "skein acl add 'deny client eve publish a' 'allow all publish a'")
     guide = (transports.ROOT / "broker/docs/guide/operating.md").read_text().split(" through git\n")[1]
     export, including = re.findall(r"^```\w+\n(.*?)^```$", guide, re.DOTALL | re.MULTILINE)[:2]
-    expect(first.folder, local + export)
+    for _ in range(2):
+        expect(first.folder, local + export)
 
     second, folder = idle, idle.folder
     (folder / "fleet").symlink_to(first.folder)
