@@ -115,6 +115,13 @@ impl World {
                         "exclusion",
                         || format!("n{name} was admitted with a wrong clock"),
                     )
+                } else if matches!(fault, PermanentFault::LossyPaths(_))
+                    && machine >= self.context.cores
+                {
+                    // If its path is the first to flap, the end with replicas stays until its other paths flap too.
+                    ensure(is_live(self.consensus.map()), "exclusion", || {
+                        format!("the replicant n{name} stays failed")
+                    })
                 } else {
                     ensure(maps.all(is_live), "exclusion", || {
                         format!("n{name} was failed, though no node is healthier")
