@@ -114,8 +114,11 @@ impl Request<'_> {
             return Ok(());
         }
         let is_document = self.documents.contains(path);
+        // A mask in place of a whole section or list is no secret of this entry.
         let has_own_secret = |(name, value): (&String, &Value)| {
-            (value.is_string() || name == "headers") && has_mask(value)
+            (shown[name].is_string() || name == "headers")
+                && has_mask(&shown[name])
+                && has_mask(value)
         };
         match edited {
             Value::Array(items) => {
@@ -272,6 +275,13 @@ mod tests {
                 Ok(expected)
             );
         }
+    }
+
+    #[test]
+    fn a_mask_does_not_stand_for_a_whole_section() {
+        let former = json!({"http": {"c": {"url": "https://a/x", "headers": {"x-key": "hush"}}}});
+        let edited = json!({"http": "******"});
+        assert_eq!(written("connectors", &former, &edited), Ok(edited));
     }
 
     #[test]
