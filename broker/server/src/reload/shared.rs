@@ -11,6 +11,12 @@ use super::{Reload, Report, changes};
 
 const ALARM: &str = "config_not_shared";
 
+/// Keys of the section `alarms`, the minor version that has added each, and the start of the message that refuses it.
+const NEW_ALARM_KEYS: [(&str, u8, &str); 2] = [
+    ("webhooks", 5, "webhooks need"),
+    ("too_few_racks", 6, "alarms.too_few_racks needs"),
+];
+
 impl Reload {
     /// What a change of the cluster would do here, and the cluster's values after it.
     pub(super) async fn plan(&self, config: &SharedConfig) -> anyhow::Result<(Report, Values)> {
@@ -19,7 +25,7 @@ impl Reload {
         let request = config.change.clone().unwrap_or_default();
         layers.change_shared(&request, Scope::Cluster(config.lineage), &self.written)?;
         layers.override_inherited(&request)?;
-        self.check_peers_know_webhooks(&request)?;
+        self.check_peers_know_keys(&request)?;
         // This node's own values must not hide a mistake from the validation.
         let mut unhidden = layers.merged();
         for (key, change) in layers
@@ -37,28 +43,29 @@ impl Reload {
         Ok((report, values_of(&layers.shared)))
     }
 
-    /// Refuses a webhook while a node runs a version without them, because that node could apply no later change either.
-    fn check_peers_know_webhooks(&self, request: &ConfigChange) -> anyhow::Result<()> {
-        let sets_webhook = request.values.iter().any(|(key, value)| {
-            let key = Changes::key(key).unwrap_or_default();
-            value.as_ref().is_some_and(|value| {
-                is_at_or_below(&key, "alarms.webhooks")
-                    || key == "alarms" && value.contains("webhooks")
-            })
-        });
-        let is_old = |version: &str| version.starts_with("0.3.") || version.starts_with("0.4.");
-        if sets_webhook
-            && let Some(cluster) = self.broker.as_ref().and_then(BrokerHandle::cluster)
-            && let Some(old) = cluster
-                .features
-                .nodes
-                .iter()
-                .find(|it| it.version.as_deref().is_some_and(is_old))
-        {
-            bail!(
-                "webhooks need version 0.5.0 on all nodes; upgrade {} first",
-                old.name
-            );
+    /// Refuses a key while a node runs a version without it, because that node could apply no later change either.
+    fn check_peers_know_keys(&self, request: &ConfigChange) -> anyhow::Result<()> {
+        let cluster = self.broker.as_ref().and_then(BrokerHandle::cluster);
+        let nodes = cluster.iter().flat_map(|it| &it.features.nodes);
+        for (name, minor, subject) in NEW_ALARM_KEYS {
+            let is_set = request.values.iter().any(|(key, value)| {
+                let key = Changes::key(key).unwrap_or_default();
+                value.as_ref().is_some_and(|value| {
+                    is_at_or_below(&key, &format!("alarms.{name}"))
+                        || key == "alarms" && value.contains(name)
+                })
+            });
+            let is_old =
+                |version: &str| (3..minor).any(|it| version.starts_with(&format!("0.{it}.")));
+            let old = nodes
+                .clone()
+                .find(|it| it.version.as_deref().is_some_and(is_old));
+            if let Some(old) = old.filter(|_| is_set) {
+                bail!(
+                    "{subject} version 0.{minor}.0 on all nodes; upgrade {} first",
+                    old.name
+                );
+            }
         }
         Ok(())
     }
