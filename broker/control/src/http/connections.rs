@@ -68,13 +68,17 @@ pub(crate) async fn serve(
     loop {
         let (stream, address) = listener.accept().await;
         open.retain(|(task, _)| !task.is_finished());
+        // One new connection evicts at most one that is protected.
+        let mut oldest = Some(0);
         while open.len() >= group_max(&stream, CONNECTIONS_MAX) {
             let unprotected = open.iter().position(|(_, it)| Arc::strong_count(it) == 1);
-            if let Some((task, _)) = open.remove(unprotected.unwrap_or(0)) {
-                task.abort();
-                // It keeps its descriptor until it has ended.
-                _ = task.await;
-            }
+            let Some((task, _)) = unprotected.or(oldest.take()).and_then(|at| open.remove(at))
+            else {
+                break;
+            };
+            task.abort();
+            // It keeps its descriptor until it has ended.
+            _ = task.await;
         }
         let protection = Arc::new(());
         let handle = HttpConnection(Arc::downgrade(&protection));
