@@ -1,1 +1,0 @@
-import "../../assets/index-C1L2RYY6.js";

@@ -1,0 +1,1 @@
+import "../../assets/index-DQv5ws-2.js";
