@@ -124,8 +124,14 @@ impl Absence {
     }
 
     /// Records which nodes a map has marked as failed.
-    pub(super) fn handle_map(&mut self, map: &PartitionMap, own: Member) {
-        self.is_noticed |= !map.is_live(own);
+    pub(super) fn handle_map(
+        &mut self,
+        before: Option<&PartitionMap>,
+        map: &PartitionMap,
+        own: Member,
+    ) {
+        self.is_noticed |=
+            !map.is_live(own) || before.is_some_and(|it| may_hide_failure(it, map, own.node));
         if self.failures.len() >= FAILURES_MAX {
             self.failures
                 .retain(|node, _| map.registration(*node).is_some());
@@ -138,6 +144,15 @@ impl Absence {
     pub(super) fn take_noticed(&mut self) -> bool {
         core::mem::take(&mut self.is_noticed)
     }
+}
+
+/// Whether a version between two maps may have marked a node as failed. One that is being evacuated loses its partitions anyway.
+fn may_hide_failure(before: &PartitionMap, map: &PartitionMap, node: NodeId) -> bool {
+    let is_evacuated = map.live_node(node).is_some_and(|it| it.weight == 0)
+        && before.first_appointment(node).is_some();
+    before.version().0 + 1 < map.version().0
+        && before.generation(node) != map.generation(node)
+        && !is_evacuated
 }
 
 impl Replicated {

@@ -61,7 +61,7 @@ impl Engine {
             self.clients.cluster.filter_mut().forget_unreplicated();
         }
         state.settings.generation.update(&map, own);
-        state.absence.handle_map(&map, own);
+        state.absence.handle_map(state.store.map(), &map, own);
         state
             .kept_filters
             .handle_map(map.level(), state.settings.generation.stamp());
