@@ -80,7 +80,7 @@ pub(super) struct Node {
     has_lost_data: bool,
     clock: WallClock,
     /// Until when the controller's last reply excludes it.
-    excluded_until: Instant,
+    pub(super) excluded_until: Instant,
     /// Indexed by peer number.
     peers: Vec<KnownPeer>,
     map: Option<Arc<PartitionMap>>,

@@ -52,7 +52,7 @@ pub(super) struct Device {
     connection: Option<Connection>,
     /// The wills that are dropped if it is back before the given time.
     deferred: Vec<(usize, Instant)>,
-    /// Its CONNECTs whose node crashed before answering. Each may still be on its way to the leader.
+    /// Its CONNECTs whose node crashed before answering, or gave up on their leader. Each may still be on its way to the leader.
     stray_connects: usize,
     /// The number of its last message.
     sent: usize,
@@ -113,6 +113,7 @@ enum Incoming {
     Published(ReasonCode),
     Subscribed { has_failed: bool },
     TakenOver,
+    Unavailable,
 }
 
 impl Incoming {
@@ -122,6 +123,9 @@ impl Incoming {
             Event::Delivered(it) => Some(Self::Delivered(usize::from_be_bytes(
                 *it.publish.payload.first_chunk()?,
             ))),
+            Event::Refused(it) => {
+                (it.reason == ReasonCode::ServerUnavailable).then_some(Self::Unavailable)
+            }
             Event::Published(_, reason) => Some(Self::Published(reason)),
             Event::Subscribed(it) => Some(Self::Subscribed {
                 has_failed: it.codes.iter().any(ReasonCode::is_error),
@@ -133,7 +137,6 @@ impl Incoming {
             | Event::Auth(_)
             | Event::Pong
             | Event::Received(..)
-            | Event::Refused(_)
             | Event::Released(_)
             | Event::Stray(..)
             | Event::Unsubscribed(_) => None,
@@ -380,6 +383,7 @@ impl Device {
                 (connection.is_confirmed, connection.must_confirm) = (!has_failed, has_failed);
             }
             Incoming::TakenOver => connection.is_taken_over = true,
+            Incoming::Unavailable => self.stray_connects += 1,
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use shard_engine::Engine;
 use shard_replication::{self as replication, Member, PartitionMap};
 use wire_client::{Client, Event, Settings, State};
-use wire_message::{Qos, TopicRef};
+use wire_message::{Instant, Qos, TopicRef};
 use wire_mqtt::{Connect, FilterRequest, PacketId, Publish, SubscribeProperties, Version};
 
 use crate::replicated::context::{Context, label};
@@ -182,7 +182,11 @@ impl CleanClient {
     }
 
     /// Whether its node was marked as failed, and may hold a publish of it: with QoS 0 only after a pause.
-    fn may_be_void(&self, node: &Node) -> bool {
+    fn may_be_void(&self, node: &Node, now: Instant) -> bool {
+        // It may hear of that from the controller before it has the map.
+        if self.has_seen_pause && now < node.excluded_until {
+            return true;
+        }
         let may_wait = match self.job {
             Job::Subscribe => self.has_seen_pause,
             Job::Probe | Job::Publish => !self.is_bounded(Qos::ExactlyOnce),
@@ -198,7 +202,7 @@ impl CleanClient {
     ) -> Checked {
         let (bytes, has_ended) = node.machine.take(self.socket());
         let may_time_out = self.job != Job::Subscribe && !self.is_bounded(Qos::ExactlyOnce);
-        let is_void = bytes.ends_with(&USE_ANOTHER_SERVER) && self.may_be_void(node);
+        let is_void = bytes.ends_with(&USE_ANOTHER_SERVER) && self.may_be_void(node, context.now);
         if has_ended && (is_void || may_time_out && bytes.ends_with(&QUOTA_EXCEEDED)) {
             self.generations = core::mem::replace(self, Self::new(self.job)).generations;
             return Ok(());
