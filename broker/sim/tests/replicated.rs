@@ -145,6 +145,14 @@ fn a_node_that_loses_large_packets_is_excluded_instead_of_its_peer() {
     }
 }
 
+/// In these seeds, a node is failed and readmitted without ever getting a map that says so.
+#[test]
+fn a_node_that_has_missed_its_failure_voids_its_publishes() {
+    for seed in [91, 313, 882] {
+        assert_eq!(run_replicated(seed, false).violation, None, "{seed}");
+    }
+}
+
 #[test]
 fn a_seed_repeats_exactly() {
     let [first, second] = [1, 1].map(|seed| run_replicated(seed, true));
