@@ -174,14 +174,11 @@ impl Searcher<'_> {
         }
         let label = format!("step {number}, {}", Unit::PerSecond.format(rate));
         let executed = self.execute(&label, self.plans.step(rate, self.recovery_timeout), id);
+        let mut denial = None;
         let step = match executed {
             _ if self.is_interrupted() => return Err(self.abandon(id)),
             Ok((report, watchdog)) => {
-                if let Some(refusal) = self.refusal(&report) {
-                    // The refusal is the result, whether or not the sessions can be deleted.
-                    _ = self.delete_sessions(id);
-                    return Err(Abort::Error(anyhow!(refusal)));
-                }
+                denial = self.denial(&report).filter(|_| watchdog.reason.is_none());
                 if watchdog.has_left_backlog && self.plans.can_drain() {
                     self.search.warnings.push(format!(
                         "{label} left a backlog, which may have slowed the next steps: start at a \
@@ -196,6 +193,14 @@ impl Searcher<'_> {
             }
             Err(error) => return Err(error.into()),
         };
+        if let Some(denial) = denial {
+            if let Some(step) = step {
+                self.search.push(step);
+            }
+            // The denial is the result, whether or not the sessions can be deleted.
+            _ = self.delete_sessions(id);
+            return Err(Abort::Error(anyhow!(denial)));
+        }
         let untimed = "no latency was measured: a search needs subscribers that receive the \
                        messages as they are published, or --qos 1";
         let step = step.context(untimed).map_err(Abort::Error)?;
@@ -242,15 +247,20 @@ impl Searcher<'_> {
             && !self.plans.allows().refusals
     }
 
-    /// Describes a first step in which the broker refused a client, a subscription or all messages. That is its policy, and no failure.
-    fn refusal(&self, report: &Report) -> Option<String> {
+    /// Describes a first step in which authentication or authorization refused a client, a subscription or all messages, and nothing worse
+    /// happened. That is the broker's policy, and no failure.
+    fn denial(&self, report: &Report) -> Option<String> {
         let sum = |of: fn(&Stage) -> u64| report.stages.iter().map(of).sum::<u64>();
         let (clients, messages) = (
             sum(|it| it.connections.refused),
             sum(|it| it.messages.refused),
         );
-        let what = if report.checks.refused > 0 {
-            format!("the subscriptions of {} clients", report.checks.refused)
+        let checks = &report.checks;
+        if checks.denied < clients + messages || checks.corrupt + checks.downgraded > 0 {
+            return None;
+        }
+        let what = if checks.refused > 0 {
+            format!("the subscriptions of {} clients", checks.refused)
         } else if clients > 0 {
             format!("{clients} connections")
         } else if messages > 0 && sum(|it| it.messages.acknowledged) == 0 {
@@ -262,7 +272,7 @@ impl Searcher<'_> {
         let details: Vec<_> = report.warnings.iter().cloned().chain(groups).collect();
         self.needs_all_clients().then(|| {
             format!(
-                "the broker refused {what}; check that its authentication, ACL and limits admit this scenario\n  {}",
+                "the broker refused {what}; check that its authentication and ACL admit this scenario\n  {}",
                 details.join("\n  ")
             )
         })
@@ -271,8 +281,8 @@ impl Searcher<'_> {
     /// Describes a violation that a lower rate would not cure.
     fn fatal_violation(&self, report: &Report) -> Option<String> {
         let checks = &report.checks;
-        let is_unready = self.needs_all_clients() && checks.unready > 0;
-        (is_unready || checks.corrupt + checks.downgraded > 0).then(|| {
+        let is_refused = self.needs_all_clients() && checks.unready + checks.refused > 0;
+        (is_refused || checks.corrupt + checks.downgraded > 0).then(|| {
             let lines = checks
                 .violations
                 .iter()

@@ -61,6 +61,9 @@ pub struct Checks {
     /// Subscriptions that the broker refused.
     #[serde(default)]
     pub refused: u64,
+    /// Connections, subscriptions and messages that authentication or authorization refused. Not part of the JSON report.
+    #[serde(skip)]
+    pub denied: u64,
     /// Clients that never became ready.
     #[serde(default)]
     pub unready: u64,

@@ -1,6 +1,7 @@
 //! Faults detected during a run.
 
 use serde::{Deserialize, Serialize};
+use wire_mqtt::ReasonCode;
 
 use crate::limits::EXAMPLES_MAX;
 
@@ -23,6 +24,9 @@ pub struct Faults {
     pub disconnected: u64,
     /// Subscriptions that the broker refused.
     pub refused: u64,
+    /// Connections, subscriptions and messages that authentication or authorization refused.
+    #[serde(default)]
+    pub denied: u64,
     /// Descriptions of the first faults.
     pub examples: Vec<String>,
 }
@@ -38,9 +42,23 @@ impl Faults {
         self.downgraded += other.downgraded;
         self.disconnected += other.disconnected;
         self.refused += other.refused;
+        self.denied += other.denied;
         let room = EXAMPLES_MAX.saturating_sub(self.examples.len());
         self.examples
             .extend(other.examples.iter().take(room).cloned());
+    }
+
+    /// Counts `count` refusals if their reason is about authentication or authorization.
+    pub(crate) const fn count_denials(&mut self, reason: ReasonCode, count: u64) {
+        if matches!(
+            reason,
+            ReasonCode::BadUserNameOrPassword
+                | ReasonCode::NotAuthorized
+                | ReasonCode::Banned
+                | ReasonCode::BadAuthenticationMethod
+        ) {
+            self.denied += count;
+        }
     }
 
     /// Stores an example unless the list is full or it repeats the last one.
@@ -49,5 +67,19 @@ impl Faults {
         if is_new && self.examples.len() < EXAMPLES_MAX {
             self.examples.push(text);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unavailable_or_busy_broker_denies_nothing() {
+        let mut faults = Faults::default();
+        faults.count_denials(ReasonCode::ServerUnavailable, 1);
+        faults.count_denials(ReasonCode::ServerBusy, 1);
+        faults.count_denials(ReasonCode::NotAuthorized, 3);
+        assert_eq!(faults.denied, 3);
     }
 }

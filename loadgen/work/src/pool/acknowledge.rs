@@ -122,6 +122,7 @@ impl ClientPool {
         if reason.is_error() {
             publisher.uncertain.add(sequences.clone());
             self.counters.tally.messages.refused += count;
+            self.checker.faults.count_denials(reason, count);
         } else {
             self.counters.tally.messages.acknowledged += count;
             let latency = now.as_nanos().saturating_sub(first.at.as_nanos());

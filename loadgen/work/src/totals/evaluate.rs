@@ -49,6 +49,7 @@ impl Totals {
             downgraded: faults.downgraded,
             disconnected: faults.disconnected,
             refused: faults.refused,
+            denied: faults.denied,
             unready: self.unready,
             wills: self.wills,
             wills_lost: self.wills_due.saturating_sub(self.wills),

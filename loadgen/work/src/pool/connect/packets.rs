@@ -170,6 +170,7 @@ impl ClientPool {
             Some(ControlEvent::Accepted(accepted)) => self.accepted(local, accepted, now, out),
             Some(ControlEvent::Refused(reason)) => {
                 self.note_refusal(RefusingPacket::Connack, reason);
+                self.checker.faults.count_denials(reason, 1);
                 self.counters.tally.connections.refused += 1;
                 self.close(local, true, out);
             }
@@ -178,6 +179,7 @@ impl ClientPool {
                 ..
             }) => {
                 self.note_refusal(RefusingPacket::Suback, reason);
+                self.checker.faults.count_denials(reason, 1);
                 self.checker.faults.refused += 1;
                 self.returning.remove(&local);
                 self.counters.tally.connections.refused += 1;
