@@ -48,11 +48,15 @@ pub(super) fn remove(
     } else {
         print(&total, out)?;
     }
+    let is_empty = count(&total, "devices") + count(&total, "sessions") == 0;
+    if is_empty && !arguments.broker.json {
+        writeln!(out, "No device matches.")?;
+    }
     if !arguments.yes {
         let why = "nothing has changed; add --yes to remove this and ban the IDs";
         return Err(CliError::Refused(why.to_owned()));
     }
-    if !arguments.broker.json {
+    if !is_empty && !arguments.broker.json {
         writeln!(out, "Removed. The IDs are banned.")?;
     }
     Ok(())

@@ -38,23 +38,26 @@ struct Snapshot {
     slow: Vec<Value>,
     /// The nodes of the cluster; empty if the API key may not list them.
     nodes: Vec<Value>,
+    /// Whether the first snapshot could list the nodes.
+    may_list: bool,
 }
 
 impl Snapshot {
-    /// A key that could not list the nodes `before` does not try again.
+    /// A key that was refused the nodes in the first snapshot does not try again.
     fn take(broker: &Broker, before: Option<&Self>) -> Result<Self, CliError> {
         let scrape = Scrape::parse(&broker.request("GET", "/metrics", "")?);
         let mut query = Query::default();
         query.add("limit", Some(&ROWS_MAX.to_string()));
         let mut slow = broker.read(&query.append_to("/api/v5/slow_subscriptions"))?;
         let slow = slow["data"].as_array_mut().map(core::mem::take);
-        let may_list = before.is_none_or(|it| !it.nodes.is_empty());
+        let may_list = before.is_none_or(|it| it.may_list);
         let nodes = match may_list.then(|| broker.read("/api/v5/nodes")) {
             Some(Ok(Value::Array(nodes))) => nodes,
             None | Some(Ok(_) | Err(CliError::Refused(_))) => Vec::new(),
             Some(Err(error)) => return Err(error),
         };
         Ok(Self {
+            may_list: before.map_or(!nodes.is_empty(), |it| it.may_list),
             nodes,
             scrape,
             slow: slow.unwrap_or_default(),

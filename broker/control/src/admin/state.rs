@@ -148,8 +148,8 @@ impl Shared {
         let (node, gauges) = (&snapshot.node, snapshot.gauges());
         let connections = (gauges.connections, node.connections_max);
         let resident = ResourceUsage::new(Resource::Memory, snapshot.process.resident_bytes, None);
-        let limit = Some(gauges.waiting_limit_bytes).filter(|it| *it > 0);
-        let queues = ResourceUsage::new(Resource::Queues, gauges.waiting_bytes, limit);
+        let queues = ResourceUsage::of_queues(&snapshot.shards)
+            .unwrap_or_else(|| ResourceUsage::new(Resource::Queues, gauges.waiting_bytes, None));
         let all = [
             ResourceUsage::of_connections(connections, &node.listeners, &self.config()),
             Some(

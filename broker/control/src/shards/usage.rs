@@ -5,6 +5,8 @@ use core::fmt;
 use broker_config::{Changes, Effective};
 use shard_runtime::{BoundListener, StoreMetrics};
 
+use super::snapshot::ShardMetrics;
+
 /// A resource that can run out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource {
@@ -14,7 +16,7 @@ pub enum Resource {
     Memory,
     /// Bytes of the store's tables, against the disk budget.
     Disk,
-    /// Bytes of the session queues on disk, against `store.max_waiting_bytes`.
+    /// Bytes of the session queues on disk, against a shard's part of `store.max_waiting_bytes`.
     Queues,
     /// Bytes of an action's buffer, against its `max_buffer_bytes`.
     Buffer,
@@ -43,7 +45,7 @@ pub struct ResourceUsage {
     pub used: u64,
     /// `None` if it is unlimited.
     pub limit: Option<u64>,
-    /// The listener or action whose limit this is.
+    /// The listener, shard or action whose limit this is.
     pub subject: Option<String>,
 }
 
@@ -89,6 +91,18 @@ impl ResourceUsage {
             })
         });
         fullest(limited.chain([Self::new(Resource::Connections, sockets, Some(max))]))
+    }
+
+    /// The session queues of the fullest shard, because each has its own quota; `None` without a limit.
+    pub(crate) fn of_queues(shards: &[Option<ShardMetrics>]) -> Option<Self> {
+        fullest(shards.iter().enumerate().filter_map(|(index, shard)| {
+            let gauges = &shard.as_ref()?.gauges;
+            let limit = gauges.waiting_limit_bytes;
+            (limit > 0).then(|| Self {
+                subject: (shards.len() > 1).then(|| format!("shard {index}")),
+                ..Self::new(Resource::Queues, gauges.waiting_bytes, Some(limit))
+            })
+        }))
     }
 
     /// The usage of the disk budget; `None` if the disk cannot be read.

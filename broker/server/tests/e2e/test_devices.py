@@ -167,6 +167,8 @@ def test_a_revoked_device_is_refused_with_its_secret_and_its_certificate(start, 
     run(broker, "devices", "remove", name, "--yes")
     client.expect_disconnect(ADMINISTRATIVE_ACTION)
     by_certificate(BANNED)
+    run(broker, "devices", "remove", name, "--yes")
+    assert api(broker, "POST", REMOVE, {"ids": ["unknown"]})[0] == (400 if unbound else 200)
 
 
 @pytest.mark.parametrize("key", ["username", "clientid"])
@@ -289,6 +291,43 @@ def test_a_deleted_device_loses_its_offline_session_and_its_will(broker):
     enrol(broker, "m")
     assert (sessions(broker), reaches(broker, "m", "never_connected")) == ([], None)
     assert api(broker, "GET", "/mqtt/retainer/message/d%2Fm%2Fstatus")[1]["payload"] == "b24="
+
+
+@pytest.mark.config({"authorization": {"no_match": "allow", "sources": [{"type": "built_in_database"}]}})
+def test_an_id_that_is_not_enrolled_is_only_a_client_id(broker):
+    removed, spared = (broker.client(name, user="gateway") for name in ("gateway", "other"))
+    rules = [{"username": "gateway", "rules": [{"topic": "x", "action": "all", "permission": "deny"}]}]
+    assert api(broker, "POST", f"{RULES}/users", rules)[0] == 200
+    run(broker, "devices", "remove", "gateway", "--yes")
+    removed.expect_disconnect(ADMINISTRATIVE_ACTION)
+    assert spared.publish("t", qos=1).code < 0x80
+    assert [(it["as"], it["who"]) for it in api(broker, "GET", "/banned")[1]["data"]] == [("clientid", "gateway")]
+    assert len(api(broker, "GET", f"{RULES}/users")[1]["data"]) == 1
+    assert run(broker, "devices", "remove", "--prefix", "none", "--yes").endswith("No device matches.\n")
+
+
+def test_a_removal_stays_within_its_tenant_and_keeps_wills_if_it_cannot_ban(start):
+    attribute = {"set_as_attr": "tenant", "expression": "username"}
+    settings = {"tenants.attribute": "tenant", "tenants.isolate": True, "mqtt.client_attrs_init": [attribute]}
+    broker = start(settings | {"authentication": [{"backend": "built_in_database"}]})
+    logins = {name: ordinary_user(broker, name) | {"client_id": "d"} for name in "abc"}
+    clients = {name: with_state(broker, login, "d") for name, login in logins.items()}
+    assert api(broker, "POST", REMOVE, {"ids": ["tenant:a:d"], "retained": "#"})[0] == 400
+    run(broker, "devices", "remove", "tenant:a:d", "--retained", "+/+/${clientid}/#", "--yes")
+    assert len(retained(broker)) == 3
+    run(broker, "devices", "remove", "tenant:a:d", "--retained", "${clientid}/#", "--yes")
+    run(broker, "devices", "remove", "--tenant", "b", "--retained", "#", "--yes")
+    assert retained(broker) == ["tenants/c/d/status"]
+    run(broker, "bans", "delete", "client", "tenant:a:d")
+    run(broker, "bans", "delete", "clients", "tenant:b:(?s).*")
+    assert connack(broker, logins["a"]) == connack(broker, ordinary_user(broker, "b") | {"client_id": "d"}) == 0
+
+    (broker.folder / "bans.csv").write_text("as,who\n" + "".join(f"clientid_re,x{it}.*\n" for it in range(100)))
+    run(broker, "bans", "import", "bans.csv")
+    assert "limit of 100" in api(broker, "POST", REMOVE, {"tenant": "c"})[1]["message"]
+    clients["c"].close()
+    status = "/mqtt/retainer/message/tenants%2Fc%2Fd%2Fstatus"
+    until(lambda: api(broker, "GET", status)[1]["payload"] == "Z29uZQ==", "the will is published")
 
 
 def test_a_removal_spans_batches_and_refuses_unclear_selections(broker):

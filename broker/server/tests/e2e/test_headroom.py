@@ -62,7 +62,8 @@ def test_status_top_and_the_api_show_usage_and_limits(broker):
     assert found["connections"] == (1, node["max_fds"] - min(1024, node["max_fds"] // 3), None)
     assert MIB < found["memory"][0] < found["memory"][1] == 2048 * MIB
     assert found["disk"][1] == 512 * MIB
-    assert 5000 <= found["queues"][0] < found["queues"][1] == 64 * MIB
+    assert 5000 <= found["queues"][0] < found["queues"][1] == 32 * MIB
+    assert found["queues"][2] in ("shard 0", "shard 1")
     assert found["buffer"][0] >= 30_000 and found["buffer"][1:] == (MIB, "http:a")
     assert broker.metrics()['skein_usage_percent{resource="buffer"}'] == found["buffer"][0] * 100 // MIB
     assert broker.metrics()["mqtt_queued_messages"] == 5
@@ -121,10 +122,11 @@ def test_examples_of_drops_name_their_client_and_omit_what_a_rule_took(broker):
 def test_a_capacity_search_that_the_acl_denies_is_no_broker_failure(broker):
     def search():
         load = "search shared --publishers 2 --subscribers 1 --groups 1 --qos 1 --rate 20 --max-rate 20 -u meter-${n}"
-        steps = f"--warm-up 0s -d 1s --max-latency 60s -h {HOST}:{broker.port}"
+        steps = f"--warm-up 0s -d 1s --max-latency 60s -h {HOST}:{broker.port} --json {report}"
         command = [loadgen(), *load.split(), *steps.split()]
         return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
 
+    report = broker.folder / "search.json"
     broker.expect_log("denied")
     cli(broker, "config", "set", "authorization.sources", "[{ type = built_in_database }]")
     for allowed, refused in [
@@ -135,6 +137,7 @@ def test_a_capacity_search_that_the_acl_denies_is_no_broker_failure(broker):
         ran = search()
         assert ran.returncode == 1 and "BROKER FAILURE" not in ran.stdout, ran.stdout
         assert refused in ran.stderr and "ACL" in ran.stderr and "shared/${r}" in ran.stderr, ran.stderr
+        assert refused in json.loads(report.read_text())["reason"]
     cli(broker, "acl", "add", "allow all publish shared/#")
     ran = search()
     assert "step 1: " in ran.stderr and "refused" not in ran.stderr, ran.stderr

@@ -225,6 +225,7 @@ mod tests {
                  skein_shard_messages_received_total{{shard=\"0\"}} {received}\nmqtt_messages_received_total {received}\n"
             )),
             nodes: Vec::new(),
+            may_list: false,
             slow: vec![serde_json::json!({"clientid": "c", "timespan": 700, "topic": "a/b"})],
         };
         let text = Screen::of(&snapshot(60, 0), &snapshot(62, 20), None).to_string();

@@ -272,6 +272,13 @@ impl BanStore {
         MemoryAllowance::for_patterns(|| self.write(changes))
     }
 
+    /// Checks that the limits allow these bans, without adding them.
+    pub(crate) fn check_room(&self, bans: &[Ban], now: UnixMillis) -> Result<(), BanError> {
+        let fits = MemoryAllowance::admit(bans.len() * BAN_BYTES);
+        fits.map_err(|error| BanError::Invalid(error.to_string()))?;
+        self.check_limits(&bans.iter().map(|it| (it.id(), None)).collect(), now)
+    }
+
     /// Removes bans atomically, and returns whether any existed. Blocks on disk I/O.
     ///
     /// # Errors

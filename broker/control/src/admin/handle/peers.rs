@@ -24,6 +24,8 @@ pub(super) struct Peers {
     broker: BrokerHandle,
     members: Vec<MemberView>,
     pub(super) failed: Vec<NodeFailure>,
+    /// How many of those failed because they do not know the request.
+    pub(super) outdated: usize,
 }
 
 impl Peers {
@@ -35,6 +37,7 @@ impl Peers {
             broker: broker.clone(),
             members,
             failed: Vec::new(),
+            outdated: 0,
         }
     }
 
@@ -52,26 +55,32 @@ impl Peers {
         }
         let (results, mut answers) = (join_all(pending).await, Vec::new());
         for (member, result) in members.into_iter().zip(results) {
-            match result.unwrap_or_else(|_| Err("it did not answer in time".to_owned())) {
-                Ok(answer) => {
+            let reason = match result {
+                Ok(Ok(Some(answer))) => {
                     answers.push(answer);
                     self.members.push(member);
+                    continue;
                 }
-                Err(reason) => {
-                    let node = member.name.to_string();
-                    self.failed.push(NodeFailure { node, reason });
+                Ok(Ok(None)) => {
+                    self.outdated += 1;
+                    "it does not know this request; it may run an earlier version".to_owned()
                 }
-            }
+                Ok(Err(reason)) => reason,
+                Err(_) => "it did not answer in time".to_owned(),
+            };
+            let node = member.name.to_string();
+            self.failed.push(NodeFailure { node, reason });
         }
         answers
     }
 
+    /// `None` if the node does not know the request.
     async fn ask_one<T: DeserializeOwned>(
         &self,
         member: &MemberView,
         path: &str,
         body: Bytes,
-    ) -> Result<T, String> {
+    ) -> Result<Option<T>, String> {
         if member.state == MemberState::Down {
             return Err("it is down".to_owned());
         }
@@ -81,9 +90,8 @@ impl Peers {
         let response = self.broker.send_to_node(member.id, request).await;
         let body = response.map_err(|error| error.to_string())?.into_body();
         let bytes = to_bytes(body, ANSWER_BYTES_MAX).await;
-        serde_json::from_slice(&bytes.map_err(|error| error.to_string())?).map_err(|_| {
-            "it does not know this request; it may run an earlier version".to_owned()
-        })?
+        let answer = serde_json::from_slice(&bytes.map_err(|error| error.to_string())?);
+        answer.ok().transpose()
     }
 }
 

@@ -53,7 +53,11 @@ pub struct SessionCounts {
 enum Step {
     Count,
     DiscardWills,
-    Ban { author: Box<str> },
+    /// Bans the sessions' client IDs, and the user names `users`.
+    Ban {
+        author: Box<str>,
+        users: Vec<Box<str>>,
+    },
     End,
 }
 
@@ -93,17 +97,33 @@ impl Removal {
         self.run(&Step::Count, sessions).await
     }
 
-    /// Bans the clients, which disconnects them without publishing their wills.
+    /// Bans the client IDs and the user names `users`, which disconnects the clients without publishing their wills.
     ///
     /// Each node adds the bans itself: until replication brought them, a client could start a new session there.
     ///
     /// # Errors
     ///
-    /// If a shard does not answer, or the bans can't be added.
-    pub async fn ban(&mut self, sessions: &Sessions, author: &str) -> io::Result<()> {
+    /// If a shard does not answer, the bans can't be added, or a node of an earlier version would publish the wills.
+    pub async fn ban(
+        &mut self,
+        sessions: &Sessions,
+        users: &[Box<str>],
+        author: &str,
+    ) -> io::Result<()> {
+        if self.peers.outdated > 0 {
+            return Err(io::Error::other(
+                "a node runs a version before 0.6.0; upgrade it first",
+            ));
+        }
+        // Clients that stay connected must keep their wills.
+        let (store, added) = (self.broker.bans(), bans(sessions, users, author)?);
+        let room = tokio::task::spawn_blocking(move || store.check_room(&added, wall_time()));
+        room.await?.map_err(io::Error::other)?;
         self.run(&Step::DiscardWills, sessions).await?;
-        let author = author.into();
-        self.run(&Step::Ban { author }, sessions).await.map(drop)
+        let (author, users) = (author.into(), users.to_vec());
+        self.run(&Step::Ban { author, users }, sessions)
+            .await
+            .map(drop)
     }
 
     /// Durably deletes the sessions with their queues and wills, and the last-seen records.
@@ -132,6 +152,12 @@ impl Removal {
     #[must_use]
     pub const fn is_complete(&self) -> bool {
         self.peers.failed.is_empty() && !self.was_unsettled
+    }
+
+    /// Like [`Self::is_complete`], but ignores the nodes of earlier versions.
+    #[must_use]
+    pub const fn is_complete_where_supported(&self) -> bool {
+        self.peers.failed.len() == self.peers.outdated && !self.was_unsettled
     }
 
     /// The other nodes that have failed.
@@ -168,13 +194,12 @@ impl BrokerHandle {
 
     async fn take_step(&self, step: &Step, sessions: &Sessions) -> io::Result<SessionCounts> {
         match (sessions, step) {
-            (Sessions::Ids(ids), _) => self.apply_to_clients(step, ids).await,
-            (Sessions::Tenant(tenant), Step::Ban { author }) => {
-                let pattern = format!("{}(?s).*", escape(&tenant_prefix(tenant)?));
-                let bans = vec![(BannedBy::ClientIdPattern, pattern.into())];
-                self.ban_removed(bans, author, "tenant removed").await?;
+            (_, Step::Ban { author, users }) => {
+                let banned = self.ban(bans(sessions, users, author)?, wall_time()).await;
+                banned.map_err(io::Error::other)?;
                 Ok(SessionCounts::default())
             }
+            (Sessions::Ids(ids), _) => self.apply_to_clients(step, ids).await,
             (Sessions::Tenant(tenant), _) => self.apply_to_tenant(step, tenant).await,
         }
     }
@@ -220,13 +245,8 @@ impl BrokerHandle {
                 counts.messages = views.iter().map(|it| it.queued + it.inflight as u64).sum();
             }
             Step::DiscardWills => _ = self.query_clients(ids, AdminQuery::DiscardWills).await?,
-            Step::Ban { author } => {
-                // A certificate can supply either name.
-                let both =
-                    |id: &str| [BannedBy::Username, BannedBy::ClientId].map(|by| (by, id.into()));
-                let bans = ids.iter().flat_map(|id| both(id)).collect();
-                self.ban_removed(bans, author, Ban::DEVICE_REVOKED).await?;
-            }
+            // Bans do not depend on the sessions that exist.
+            Step::Ban { .. } => {}
             Step::End => {
                 self.query_clients(ids, AdminQuery::Remove).await?;
                 let (shared, ids) = (Arc::clone(&self.0), ids.to_vec());
@@ -236,25 +256,31 @@ impl BrokerHandle {
         }
         Ok(counts)
     }
+}
 
-    async fn ban_removed(
-        &self,
-        names: Vec<(BannedBy, Box<str>)>,
-        author: &str,
-        reason: &str,
-    ) -> io::Result<()> {
-        let since = wall_time();
-        let bans = names.into_iter().map(|(by, who)| Ban {
-            by,
-            who,
-            until: None,
-            since,
-            author: author.into(),
-            reason: reason.into(),
-        });
-        let banned = self.ban(bans.collect(), since).await;
-        banned.map_err(io::Error::other)
-    }
+/// The bans that keep removed clients out.
+fn bans(sessions: &Sessions, users: &[Box<str>], author: &str) -> io::Result<Vec<Ban>> {
+    let since = wall_time();
+    let ban = |by, who: &str, reason: &str| Ban {
+        by,
+        who: who.into(),
+        until: None,
+        since,
+        author: author.into(),
+        reason: reason.into(),
+    };
+    Ok(match sessions {
+        Sessions::Ids(ids) => {
+            let clients = ids.iter().map(|id| (BannedBy::ClientId, id));
+            let all = clients.chain(users.iter().map(|name| (BannedBy::Username, name)));
+            all.map(|(by, who)| ban(by, who, Ban::DEVICE_REVOKED))
+                .collect()
+        }
+        Sessions::Tenant(tenant) => {
+            let pattern = format!("{}(?s).*", escape(&tenant_prefix(tenant)?));
+            vec![ban(BannedBy::ClientIdPattern, &pattern, "tenant removed")]
+        }
+    })
 }
 
 /// How the session IDs of an isolated tenant begin.
@@ -282,7 +308,7 @@ mod tests {
         for sample in [
             r#"["count",{"ids":["a"]}]"#,
             r#"["discard_wills",{"tenant":"t"}]"#,
-            r#"[{"ban":{"author":"ann"}},{"ids":["a"]}]"#,
+            r#"[{"ban":{"author":"ann","users":["a"]}},{"ids":["a"]}]"#,
             r#"["end",{"ids":[]}]"#,
         ] {
             let request: (Step, Sessions) = serde_json::from_str(sample).unwrap();

@@ -38,7 +38,7 @@ pub(crate) struct DeviceRemoval {
     /// All enrolled devices of this tenant. With `tenants.isolate`, all its sessions and built-in users
     tenant: Option<String>,
     /// Also delete the retained messages that match this topic filter, in which `${clientid}` stands for each device's ID.
-    /// Default: none, or all of an isolated tenant
+    /// With `tenants.isolate`, it is relative to the tenant's topics. Default: none, or all of an isolated tenant
     retained: Option<String>,
 }
 
@@ -105,7 +105,7 @@ pub(crate) async fn remove_devices(
     }
     let (Parameters(RemovalOptions { dry_run }), Body(request)) = (options?, body?);
     let selection = Selection::new(&context.broker, &request).await?;
-    let retained = Retained::new(request.retained, selection.isolated_tenant())?;
+    let retained = Retained::new(request.retained, &selection)?;
     let mut remover = Remover {
         removal: Removal::new(&context.broker),
         context,
@@ -122,12 +122,13 @@ pub(crate) async fn remove_devices(
     Ok(Json(remover.report))
 }
 
-/// Deletes the session, the will and the last-seen record of a device whose user is deleted.
-pub(crate) async fn end_session(broker: &BrokerHandle, id: &str) -> Result<(), Problem> {
+/// Deletes the session, the will and the last-seen record of a device, and returns whether that reached all nodes that support it.
+pub(crate) async fn end_session(broker: &BrokerHandle, id: &str) -> Result<bool, Problem> {
     let mut removal = Removal::new(broker);
     let ended = removal.end(&Sessions::Ids(vec![id.into()])).await;
     cluster::report(removal.failed_nodes());
-    ended.map_err(|error| failed(&error))
+    ended.map_err(|error| failed(&error))?;
+    Ok(removal.is_complete_where_supported())
 }
 
 fn failed(error: &io::Error) -> Problem {
@@ -143,30 +144,40 @@ enum Retained {
 }
 
 impl Retained {
-    fn new(filter: Option<String>, isolated_tenant: Option<&str>) -> Result<Self, Problem> {
-        let own = isolated_tenant.map(|tenant| format!("tenants/{tenant}/#"));
-        let Some(text) = filter.or(own) else {
+    fn new(filter: Option<String>, selection: &Selection) -> Result<Self, Problem> {
+        let tenant = selection.isolated_tenant();
+        let Some(text) = filter.or_else(|| tenant.map(|_| "#".to_owned())) else {
             return Ok(Self::None);
         };
-        if !text.contains("${") {
-            return Self::filter(&text, "").map(Self::Matching);
-        }
-        if isolated_tenant.is_some() {
-            let message = "`retained` can have no placeholder for an isolated tenant";
-            return Err(Problem::bad_request(message));
-        }
-        if Self::filter(&text, "id")?.as_str().contains("${") {
+        if Self::filter(&text, None, "id")?.as_str().contains("${") {
             let message =
                 "`retained` can have only the placeholders for the client ID and the user name";
             return Err(Problem::bad_request(message));
         }
-        Ok(Self::PerDevice(text))
+        match (text.contains("${"), tenant) {
+            (true, None) => Ok(Self::PerDevice(text)),
+            (true, Some(_)) => {
+                let message = "`retained` can have no placeholder for an isolated tenant";
+                Err(Problem::bad_request(message))
+            }
+            (false, None) if selection.is_isolated => {
+                let message = "`retained` needs the placeholder for the client ID, because the IDs can be of several isolated tenants";
+                Err(Problem::bad_request(message))
+            }
+            (false, _) => Self::filter(&text, tenant, "").map(Self::Matching),
+        }
     }
 
+    /// The filter for a device, within the topics of its isolated tenant.
+    ///
     /// A valid device ID is one topic level without wildcards, so it can't widen the filter.
-    fn filter(template: &str, id: &str) -> Result<TopicFilter, Problem> {
+    fn filter(template: &str, tenant: Option<&str>, id: &str) -> Result<TopicFilter, Problem> {
         let text = template.replace("${username}", "${clientid}");
-        let filter = TopicFilter::try_from(text.replace("${clientid}", id).as_str());
+        let mount = tenant
+            .map(|it| format!("tenants/{it}/"))
+            .unwrap_or_default();
+        let text = format!("{mount}{}", text.replace("${clientid}", id));
+        let filter = TopicFilter::try_from(text.as_str());
         filter.map_err(|error| Problem::bad_request(format!("`retained`: {error}")))
     }
 }
@@ -189,31 +200,33 @@ impl Remover {
         let tenant = selection.isolated_tenant().map(Box::from);
         let is_by_id = tenant.is_none();
         if let Some(tenant) = tenant {
-            self.remove_sessions(&Sessions::Tenant(tenant)).await?;
+            self.remove_sessions(&Sessions::Tenant(tenant), &[]).await?;
         }
         while let Some(names) = selection.next_batch(&broker).await? {
             self.report.devices += names.len();
             let listed = names.iter().take(NAMES_MAX - self.report.names.len());
             self.report.names.extend(listed.map(ToString::to_string));
+            // An ID that is not enrolled is only a client ID: other clients can have it as their user name.
+            let users = self.stored_users(names.clone()).await?;
             if is_by_id {
-                self.remove_sessions(&Sessions::Ids(names.clone())).await?;
+                self.remove_sessions(&Sessions::Ids(names.clone()), &users)
+                    .await?;
             }
             if let Retained::PerDevice(template) = retained {
                 let filters = names.iter().map(|id| {
                     let own = ClientId::within_tenant(id).filter(|_| is_isolated);
-                    Retained::filter(template, own.unwrap_or(id))
+                    let tenant = own.and_then(|_| id.split(':').nth(1));
+                    Retained::filter(template, tenant, own.unwrap_or(id))
                 });
                 let filters: Result<Vec<_>, _> = filters.collect();
                 self.remove_retained(&filters?).await?;
             }
+            self.remove_rules(RuleScope::User, users.clone()).await?;
             // Tenants can have the same client ID, and then share its rules.
-            let scopes: &[_] = if is_isolated {
-                &[RuleScope::User]
-            } else {
-                &[RuleScope::User, RuleScope::Client]
-            };
-            self.remove_rules(names.clone(), scopes).await?;
-            self.remove_users(names).await?;
+            if !is_isolated {
+                self.remove_rules(RuleScope::Client, names).await?;
+            }
+            self.remove_users(users).await?;
         }
         if let Retained::Matching(filter) = retained {
             self.remove_retained(core::slice::from_ref(filter)).await?;
@@ -221,12 +234,16 @@ impl Remover {
         Ok(())
     }
 
-    async fn remove_sessions(&mut self, sessions: &Sessions) -> Result<(), Problem> {
+    async fn remove_sessions(
+        &mut self,
+        sessions: &Sessions,
+        users: &[Box<str>],
+    ) -> Result<(), Problem> {
         let steps = async {
             let counts = self.removal.count(sessions).await?;
             if !self.is_dry_run {
                 self.removal
-                    .ban(sessions, &self.context.caller.name)
+                    .ban(sessions, users, &self.context.caller.name)
                     .await?;
                 self.removal.end(sessions).await?;
             }
@@ -256,8 +273,8 @@ impl Remover {
 
     async fn remove_rules(
         &mut self,
+        scope: RuleScope,
         names: Vec<Box<str>>,
-        scopes: &'static [RuleScope],
     ) -> Result<(), Problem> {
         let broker = &self.context.broker;
         // Also if no ACL source uses them now.
@@ -265,11 +282,9 @@ impl Remover {
         let (count, emptied) = run_blocking(move || {
             let (mut count, mut emptied) = (0, Vec::new());
             for name in names {
-                for scope in scopes {
-                    let rules = store.find(*scope, &name).map_err(|it| unreadable(&it))?;
-                    count += rules.len();
-                    emptied.extend((!rules.is_empty()).then(|| (*scope, name.clone(), Vec::new())));
-                }
+                let rules = store.find(scope, &name).map_err(|it| unreadable(&it))?;
+                count += rules.len();
+                emptied.extend((!rules.is_empty()).then(|| (scope, name, Vec::new())));
             }
             Ok((count, emptied))
         })
@@ -282,22 +297,27 @@ impl Remover {
         Ok(())
     }
 
-    async fn remove_users(&mut self, names: Vec<Box<str>>) -> Result<(), Problem> {
-        let (users, may_finish) = (self.context.broker.stored_users(), self.may_finish());
-        self.report.credentials += run_blocking(move || {
-            let mut changes = Vec::new();
+    /// Those of `names` that are in the built-in database.
+    async fn stored_users(&self, names: Vec<Box<str>>) -> Result<Vec<Box<str>>, Problem> {
+        let users = self.context.broker.stored_users();
+        run_blocking(move || {
+            let mut found = Vec::new();
             for name in names {
                 let user = users.find(&name).map_err(|error| read_error(&error))?;
-                changes.extend(user.map(|_| UserChange::Remove(name)));
+                found.extend(user.map(|_| name));
             }
-            if may_finish && !changes.is_empty() {
-                users
-                    .change(&changes)
-                    .map_err(|error| write_error(&error))?;
-            }
-            Ok(changes.len())
+            Ok(found)
         })
-        .await?;
+        .await
+    }
+
+    async fn remove_users(&mut self, names: Vec<Box<str>>) -> Result<(), Problem> {
+        self.report.credentials += names.len();
+        if self.may_finish() && !names.is_empty() {
+            let users = self.context.broker.stored_users();
+            let changes: Vec<_> = names.into_iter().map(UserChange::Remove).collect();
+            run_blocking(move || users.change(&changes).map_err(|it| write_error(&it))).await?;
+        }
         Ok(())
     }
 

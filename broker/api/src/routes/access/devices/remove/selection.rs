@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use broker_access::{AttributeRules, UserKey};
-use broker_control::BrokerHandle;
+use broker_access::{AttributeRules, BannedBy, UserKey};
+use broker_control::{BrokerHandle, wall_time};
 use wire_message::ClientId;
 
 use super::DeviceRemoval;
 use crate::request::{Problem, run_blocking};
-use crate::routes::access::devices::enrol::check_ids;
+use crate::routes::access::devices::enrol::{check_ids, unbound_listeners};
 use crate::routes::access::devices::users_with_prefix;
 use crate::routes::access::users::read_error;
 
@@ -113,10 +113,22 @@ impl Selector {
             return Err(needs_tenant());
         }
         let ids: Vec<Box<str>> = ids.iter().map(|id| id.as_str().into()).collect();
-        let users = broker.stored_users();
+        let (users, bans) = (broker.stored_users(), broker.bans());
+        let unbound = unbound_listeners(&broker.config())
+            .pop()
+            .filter(|_| !is_isolated);
         run_blocking(move || {
             for id in &ids {
                 let user = users.find(id).map_err(|error| read_error(&error))?;
+                if let Some(listener) = &unbound
+                    && user.is_none()
+                    && bans.find(BannedBy::Username, id, wall_time()).is_none()
+                {
+                    let message = format!(
+                        "`{id}` is not enrolled, so only its client ID would be banned, and on the listener `{listener}` a certificate works with any client ID; enrol it or ban its user name first"
+                    );
+                    return Err(Problem::bad_request(message));
+                }
                 if user.is_some_and(|it| !it.password.is_for_device()) {
                     let message =
                         format!("`{id}` is an ordinary user, not a device; delete the user first");
