@@ -24,9 +24,10 @@ pub(super) fn broker(
     }
     let file = key.ok_or("--url needs --key FILE, with an API key as `name:secret`")?;
     let key = read_file(file)?.trim().to_owned();
-    if !key.contains(':') || key.contains('\n') {
+    // The broker's own key file has hashes.
+    if !key.contains(':') || key.contains('\n') || key.contains(":sha256$") {
         return Err(format!(
-            "{} must hold one API key, as `name:secret`",
+            "{} must hold one API key, as `name:secret` with the secret that `keys make` has shown",
             file.display()
         ));
     }
