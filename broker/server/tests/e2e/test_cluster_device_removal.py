@@ -61,9 +61,6 @@ def test_devices_outlive_a_lost_node_and_an_incomplete_removal_is_repeated(start
     answer = api(rest[0], "POST", REMOVE, {"prefix": "b0"})
     assert answer["code"] == "SERVICE_UNAVAILABLE", answer
     assert column(rest[0], "/devices?state=revoked", "clientid") == ["b0"]
-    user = "/authentication/password_based:built_in_database/users/b0"
-    assert api(rest[0], "DELETE", f"{user}?disconnect=true")["code"] == "SERVICE_UNAVAILABLE"
-    assert api(rest[0], "GET", user)["user_id"] == "b0"
 
     command = ("cluster", "remove", lost.settings["node.name"], "--config", str(rest[0].config_file()))
     until(lambda: rest[0].cli(*command).returncode == 0, "the node is removed", 60, 0.5)

@@ -322,27 +322,16 @@ pub(crate) async fn delete_user(
     Parameters(options): Parameters<DeleteOptions>,
 ) -> Result<StatusCode, Problem> {
     let ((users, _), name) = (users(&broker, &id).await?, user_id.clone());
-    let should_disconnect = options.disconnect == Some(true);
-    let is_device = should_disconnect && {
-        let (users, name) = (Arc::clone(&users), name.clone());
-        let user = run_blocking(move || users.find(&name).map_err(|it| read_error(&it))).await?;
-        user.is_some_and(|it| it.password.is_for_device())
-    };
-    // Without the user, a repeated request would not know that it was a device.
-    if is_device && !remove::end_session(&broker, &user_id).await? {
-        let message = "the device is not deleted, because a node failed or a partition was unavailable or moving; repeat the request, or revoke the device to keep it out now";
-        return Err(Problem::unavailable(message));
-    }
-    let mut is_found = is_device;
-    is_found |= run_blocking(move || {
+    let (mut is_found, is_device) = run_blocking(move || {
+        let mut is_device = false;
         let removed = users.update(&name, |existing| {
-            existing.map(|_| UserChange::Remove(name.as_str().into()))
+            is_device = existing?.password.is_for_device();
+            Some(UserChange::Remove(name.as_str().into()))
         });
-        removed.map_err(|error| write_error(&error))
+        Ok((removed.map_err(|error| write_error(&error))?, is_device))
     })
     .await?;
-    if should_disconnect {
-        // It may have connected again before it was deleted.
+    if options.disconnect == Some(true) {
         if is_device {
             remove::end_session(&broker, &user_id).await?;
         }

@@ -154,12 +154,6 @@ impl Removal {
         self.peers.failed.is_empty() && !self.was_unsettled
     }
 
-    /// Like [`Self::is_complete`], but ignores the nodes of earlier versions.
-    #[must_use]
-    pub const fn is_complete_where_supported(&self) -> bool {
-        self.peers.failed.len() == self.peers.outdated && !self.was_unsettled
-    }
-
     /// The other nodes that have failed.
     #[must_use]
     pub fn failed_nodes(&self) -> Vec<NodeFailure> {

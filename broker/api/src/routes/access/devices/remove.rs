@@ -122,13 +122,12 @@ pub(crate) async fn remove_devices(
     Ok(Json(remover.report))
 }
 
-/// Deletes the session, the will and the last-seen record of a device, and returns whether that reached all nodes that support it.
-pub(crate) async fn end_session(broker: &BrokerHandle, id: &str) -> Result<bool, Problem> {
+/// Deletes the session, the will and the last-seen record of a device, as far as their nodes can be reached.
+pub(crate) async fn end_session(broker: &BrokerHandle, id: &str) -> Result<(), Problem> {
     let mut removal = Removal::new(broker);
     let ended = removal.end(&Sessions::Ids(vec![id.into()])).await;
     cluster::report(removal.failed_nodes());
-    ended.map_err(|error| failed(&error))?;
-    Ok(removal.is_complete_where_supported())
+    ended.map_err(|error| failed(&error))
 }
 
 fn failed(error: &io::Error) -> Problem {
