@@ -93,7 +93,7 @@ pub enum ClientsCommand {
     List {
         /// Only client IDs that contain this text
         part: Option<String>,
-        /// Only clients with this user name
+        /// Only connected clients with this user name
         #[arg(long)]
         user: Option<String>,
         /// Only clients at this IP address

@@ -1,0 +1,1 @@
+import "../../assets/index-DF5QLhQ1.js";

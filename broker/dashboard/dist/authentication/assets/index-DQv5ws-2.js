@@ -1,1 +1,0 @@
-import "../../assets/index-DQv5ws-2.js";
