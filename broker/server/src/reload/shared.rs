@@ -2,7 +2,7 @@
 
 use anyhow::{anyhow, bail};
 use broker_config::{Changes, Scope, is_at_or_below};
-use broker_control::{BrokerHandle, ConfigChange, Control, SharedConfig, Values, values_of};
+use broker_control::{ConfigChange, Control, SharedConfig, Values, values_of};
 use tracing::info;
 
 use super::accounts::with_accounts;
@@ -10,12 +10,6 @@ use super::layers::Layers;
 use super::{Reload, Report, changes};
 
 const ALARM: &str = "config_not_shared";
-
-/// Keys of the section `alarms`, the minor version that has added each, and the start of the message that refuses it.
-const NEW_ALARM_KEYS: [(&str, u8, &str); 2] = [
-    ("webhooks", 5, "webhooks need"),
-    ("too_few_racks", 6, "alarms.too_few_racks needs"),
-];
 
 impl Reload {
     /// What a change of the cluster would do here, and the cluster's values after it.
@@ -45,29 +39,29 @@ impl Reload {
 
     /// Refuses a key while a node runs a version without it, because that node could apply no later change either.
     fn check_peers_know_keys(&self, request: &ConfigChange) -> anyhow::Result<()> {
-        let cluster = self.broker.as_ref().and_then(BrokerHandle::cluster);
-        let nodes = cluster.iter().flat_map(|it| &it.features.nodes);
-        for (name, minor, subject) in NEW_ALARM_KEYS {
-            let is_set = request.values.iter().any(|(key, value)| {
-                let key = Changes::key(key).unwrap_or_default();
-                value.as_ref().is_some_and(|value| {
-                    is_at_or_below(&key, &format!("alarms.{name}"))
-                        || key == "alarms" && value.contains(name)
-                })
-            });
-            let is_old =
-                |version: &str| (3..minor).any(|it| version.starts_with(&format!("0.{it}.")));
-            let old = nodes
-                .clone()
-                .find(|it| it.version.as_deref().is_some_and(is_old));
-            if let Some(old) = old.filter(|_| is_set) {
-                bail!(
-                    "{subject} version 0.{minor}.0 on all nodes; upgrade {} first",
-                    old.name
-                );
-            }
+        if let Some(old) = self.too_old_for(request, "webhooks", 5) {
+            bail!("webhooks need version 0.5.0 on all nodes; upgrade {old} first");
+        }
+        if let Some(old) = self.too_old_for(request, "too_few_racks", 6) {
+            bail!("alarms.too_few_racks needs version 0.6.0 on all nodes; upgrade {old} first");
         }
         Ok(())
+    }
+
+    /// The name of a node before version 0.`minor`, if the request sets this key of the section `alarms`.
+    fn too_old_for(&self, request: &ConfigChange, name: &str, minor: u8) -> Option<String> {
+        let is_set = request.values.iter().any(|(key, value)| {
+            let key = Changes::key(key).unwrap_or_default();
+            value.as_ref().is_some_and(|value| {
+                is_at_or_below(&key, &format!("alarms.{name}"))
+                    || key == "alarms" && value.contains(name)
+            })
+        });
+        let is_old = |version: &str| (3..minor).any(|it| version.starts_with(&format!("0.{it}.")));
+        let cluster = self.broker.as_ref().filter(|_| is_set)?.cluster()?;
+        let mut nodes = cluster.features.nodes.iter();
+        let old = nodes.find(|it| it.version.as_deref().is_some_and(is_old))?;
+        Some(old.name.to_string())
     }
 
     /// Applies the cluster's values. If that fails, users and API keys are still applied.

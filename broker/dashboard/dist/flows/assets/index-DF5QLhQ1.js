@@ -1,1 +1,0 @@
-import "../../assets/index-DF5QLhQ1.js";

@@ -1,0 +1,1 @@
+import "../../assets/index-g59EV0-A.js";
