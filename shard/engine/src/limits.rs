@@ -195,7 +195,7 @@ pub const ADMIN_ROWS_MAX: usize = 256;
 /// Retained topics that one admin query counts. Full: as above.
 pub const ADMIN_BRANCH_ENTRIES_MAX: usize = 1 << 16;
 
-/// Slot groups in the diagnostics table: about 180 KB per shard, allocated on first use. Full: the
+/// Slot groups in the diagnostics table: about 120 KB per shard, allocated on first use, and the client IDs of drops. Full: the
 /// oldest entry in the client's group is evicted.
 pub const DIAGNOSTIC_GROUPS: usize = 256;
 

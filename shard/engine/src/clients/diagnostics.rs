@@ -8,6 +8,8 @@ mod last_addresses;
 mod refusals;
 mod slow_subscribers;
 
+use std::collections::BTreeMap;
+
 use shard_session::DropReason;
 use store_model::WallClock;
 use wire_message::{ClientId, Instant, Message, Qos, Seed};
@@ -105,8 +107,6 @@ impl Diagnostics {
 struct Entry {
     /// The hash of the client's id.
     client: u64,
-    /// The ID itself, truncated if long, for drops and denials. Their examples outlive the session.
-    name: Option<ClientId>,
     cause: Cause,
     reason: Option<ReasonCode>,
     limit: Option<&'static str>,
@@ -144,6 +144,8 @@ pub(crate) struct RecentDiagnostics {
     seed: Seed,
     /// Consecutive groups of slots. Empty until the first diagnostic.
     slots: Vec<Option<Entry>>,
+    /// By slot, the client ID of its last drop or denial, truncated if long. Their examples outlive the session.
+    names: BTreeMap<usize, ClientId>,
     samples: DropSamples,
     is_in_minority: bool,
 }
@@ -153,6 +155,7 @@ impl RecentDiagnostics {
         Self {
             seed,
             slots: Vec::new(),
+            names: BTreeMap::new(),
             samples: DropSamples::default(),
             is_in_minority: false,
         }
@@ -208,14 +211,15 @@ impl RecentDiagnostics {
         let similar = slots.iter().flatten().filter(|entry| is_same(entry));
         let has_many = similar.count() >= TOPICS_MAX;
         let is_evictable = |entry: &Option<Entry>| !has_many || entry.as_ref().is_some_and(is_same);
-        let age = |entry: &&mut Option<Entry>| entry.as_ref().map(|entry| entry.last);
         // Empty slots sort first.
-        let oldest = slots.iter_mut().filter(|entry| is_evictable(entry));
-        let oldest = oldest.min_by_key(age);
-        if let Some(slot) = oldest {
+        let oldest = (start..).zip(slots).filter(|(_, it)| is_evictable(it));
+        let oldest = oldest.min_by_key(|(_, it)| it.as_ref().map(|entry| entry.last));
+        if let Some((index, slot)) = oldest {
+            if has_examples(cause) {
+                self.names.insert(index, ClientId::new(truncated(name)));
+            }
             *slot = Some(Entry {
                 client,
-                name: has_examples(cause).then(|| ClientId::new(truncated(name))),
                 cause,
                 reason,
                 limit,
@@ -285,11 +289,14 @@ impl Clients {
     pub(crate) fn recent_drops(&self, clock: WallClock) -> AdminReply {
         let mut drops = Vec::new();
         for cause in Cause::ALL.iter().filter(|cause| has_examples(**cause)) {
-            let entries = self.diagnostics.recent.slots.iter().flatten();
-            let mut entries: Vec<_> = entries.filter(|entry| entry.cause == *cause).collect();
-            entries.sort_by_key(|entry| core::cmp::Reverse(entry.last));
-            for entry in entries.into_iter().take(DROP_EXAMPLES_MAX) {
-                drops.push((entry.name.clone(), entry.view(clock)));
+            let RecentDiagnostics { slots, names, .. } = &self.diagnostics.recent;
+            let entries = names
+                .iter()
+                .filter_map(|(at, name)| Some((name, slots[*at].as_ref()?)));
+            let mut entries: Vec<_> = entries.filter(|(_, it)| it.cause == *cause).collect();
+            entries.sort_by_key(|(_, it)| core::cmp::Reverse(it.last));
+            for (name, entry) in entries.into_iter().take(DROP_EXAMPLES_MAX) {
+                drops.push((Some(name.clone()), entry.view(clock)));
             }
         }
         AdminReply::Drops(drops, self.drop_samples(clock))
