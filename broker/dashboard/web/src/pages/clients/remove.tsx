@@ -63,7 +63,9 @@ export const removeDevices = (initial: Inputs, after?: () => void) =>
       {
         name: "retained",
         label: t("Retained messages"),
-        help: t("A topic filter, such as devices/${clientid}/#. If it is empty, they stay and are not counted, except those of an isolated tenant."),
+        help: t(
+          "A topic filter, such as devices/${clientid}/#. If it is empty, they stay and are not counted, except those of an isolated tenant.",
+        ),
       },
     ],
     submit: remove,
