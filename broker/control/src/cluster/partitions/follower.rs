@@ -197,7 +197,7 @@ fn load_id(file: &Path) -> io::Result<MapId> {
         read => read?,
     };
     let encoded = decode_map_file(&content).unwrap_or_default();
-    let Ok(id) = serde_json::from_slice(&encoded) else {
+    let Ok(id) = serde_json::from_slice::<MapId>(&encoded) else {
         warn!(
             code = "map_id_damaged",
             file = %file.display(),
@@ -206,7 +206,7 @@ fn load_id(file: &Path) -> io::Result<MapId> {
         return Ok(MapId::UNKNOWN);
     };
     // Versions up to 0.5.0 write no checksum.
-    let checked = encode_map_file(&encoded);
+    let checked = encode_map_file(&serde_json::to_vec(&id)?);
     if checked != content {
         write_private(file, &checked)?;
     }
