@@ -56,11 +56,15 @@ def test_devices_outlive_a_lost_node_and_an_incomplete_removal_is_repeated(start
     seen_by = [it["node"] for it in column(nodes[0], "/devices?state=offline", "presence")]
     lost = max(nodes, key=lambda node: seen_by.count(node.settings["node.name"]))
     rest = [node for node in nodes if node is not lost]
+    api(rest[0], "POST", "/devices", {"ids": ["spare"]})
     wait_until_replicated(nodes)
     lose(lost)
     answer = api(rest[0], "POST", REMOVE, {"prefix": "b0"})
     assert answer["code"] == "SERVICE_UNAVAILABLE", answer
     assert column(rest[0], "/devices?state=revoked", "clientid") == ["b0"]
+    user = "/authentication/password_based:built_in_database/users/spare"
+    assert api(rest[0], "DELETE", f"{user}?disconnect=true") == {}
+    assert api(rest[0], "GET", user)["code"] == "NOT_FOUND"
 
     command = ("cluster", "remove", lost.settings["node.name"], "--config", str(rest[0].config_file()))
     until(lambda: rest[0].cli(*command).returncode == 0, "the node is removed", 60, 0.5)
