@@ -56,8 +56,17 @@ pub(super) fn remove(
         let why = "nothing has changed; add --yes to remove this and ban the IDs";
         return Err(CliError::Refused(why.to_owned()));
     }
-    if !is_empty && !arguments.broker.json {
-        writeln!(out, "Removed. The IDs are banned.")?;
+    if arguments.broker.json {
+        return Ok(());
+    }
+    if !is_empty {
+        return Ok(writeln!(out, "Removed. The IDs are banned.")?);
+    }
+    if count(&total, "retained_messages") > 0 {
+        writeln!(out, "The retained messages are deleted.")?;
+    }
+    if arguments.tenant.is_some() {
+        writeln!(out, "With tenants.isolate, the tenant is banned.")?;
     }
     Ok(())
 }

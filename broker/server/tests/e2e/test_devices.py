@@ -169,6 +169,8 @@ def test_a_revoked_device_is_refused_with_its_secret_and_its_certificate(start, 
     by_certificate(BANNED)
     run(broker, "devices", "remove", name, "--yes")
     assert api(broker, "POST", REMOVE, {"ids": ["unknown"]})[0] == (400 if unbound else 200)
+    assert api(broker, "POST", "/banned", {"as": "username", "who": "brief", "until": "2099-01-01T00:00:00Z"})[0] == 200
+    assert api(broker, "POST", REMOVE, {"ids": ["brief"]})[0] == (400 if unbound else 200)
 
 
 @pytest.mark.parametrize("key", ["username", "clientid"])
@@ -304,6 +306,9 @@ def test_an_id_that_is_not_enrolled_is_only_a_client_id(broker):
     assert [(it["as"], it["who"]) for it in api(broker, "GET", "/banned")[1]["data"]] == [("clientid", "gateway")]
     assert len(api(broker, "GET", f"{RULES}/users")[1]["data"]) == 1
     assert run(broker, "devices", "remove", "--prefix", "none", "--yes").endswith("No device matches.\n")
+    assert spared.publish("left", b"x", qos=1, retain=True).code < 0x80
+    said = run(broker, "devices", "remove", "--prefix", "none", "--retained", "left", "--yes")
+    assert said.endswith("The retained messages are deleted.\n")
 
 
 def test_a_removal_stays_within_its_tenant_and_keeps_wills_if_it_cannot_ban(start):
@@ -321,6 +326,8 @@ def test_a_removal_stays_within_its_tenant_and_keeps_wills_if_it_cannot_ban(star
     run(broker, "bans", "delete", "client", "tenant:a:d")
     run(broker, "bans", "delete", "clients", "tenant:b:(?s).*")
     assert connack(broker, logins["a"]) == connack(broker, ordinary_user(broker, "b") | {"client_id": "d"}) == 0
+    assert run(broker, "devices", "remove", "--tenant", "idle", "--yes").endswith("the tenant is banned.\n")
+    run(broker, "bans", "delete", "clients", "tenant:idle:(?s).*")
 
     (broker.folder / "bans.csv").write_text("as,who\n" + "".join(f"clientid_re,x{it}.*\n" for it in range(100)))
     run(broker, "bans", "import", "bans.csv")

@@ -122,10 +122,12 @@ impl Selector {
                 let user = users.find(id).map_err(|error| read_error(&error))?;
                 if let Some(listener) = &unbound
                     && user.is_none()
-                    && bans.find(BannedBy::Username, id, wall_time()).is_none()
+                    && bans
+                        .find(BannedBy::Username, id, wall_time())
+                        .is_none_or(|ban| ban.until.is_some())
                 {
                     let message = format!(
-                        "`{id}` is not enrolled, so only its client ID would be banned, and on the listener `{listener}` a certificate works with any client ID; enrol it or ban its user name first"
+                        "`{id}` is not enrolled, so only its client ID would be banned, and on the listener `{listener}` a certificate works with any client ID; enrol it or ban its user name permanently first"
                     );
                     return Err(Problem::bad_request(message));
                 }

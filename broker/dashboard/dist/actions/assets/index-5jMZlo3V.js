@@ -1,0 +1,1 @@
+import "../../assets/index-5jMZlo3V.js";

@@ -1,1 +1,0 @@
-import "../../assets/index-g59EV0-A.js";
