@@ -54,13 +54,13 @@ impl<'a> Refusal<'a> {
 #[derive(Debug, Default)]
 pub(super) struct RecentRefusals(BTreeMap<RefusalCause, VecDeque<Entry>>);
 
-/// The refusals with the same cause, listener, IP address and client ID.
+/// The refusals with the same cause, listener, IP address, client ID and user name.
 #[derive(Debug)]
 struct Entry {
     listener: ListenerId,
     address: IpAddr,
     client: Box<str>,
-    /// That of the last attempt, only for searches. It is never shown, because it may be a token.
+    /// Only for searches. It is never shown, because it may be a token.
     username: Box<str>,
     reason: Option<ReasonCode>,
     detail: Box<str>,
@@ -74,10 +74,10 @@ impl RecentRefusals {
         let entries = self.0.entry(refusal.cause).or_default();
         let (address, client) = (refusal.peer.ip().to_canonical(), truncated(refusal.client));
         let username = truncated(refusal.username);
-        let key = (address, refusal.listener, client);
+        let key = (address, refusal.listener, client, username);
         let known = entries
             .iter()
-            .rposition(|it| (it.address, it.listener, &*it.client) == key);
+            .rposition(|it| (it.address, it.listener, &*it.client, &*it.username) == key);
         let earlier = known.and_then(|index| entries.remove(index));
         if entries.len() >= REFUSALS_PER_CAUSE_MAX {
             // An address with ever new client IDs displaces its own entries.
