@@ -154,7 +154,9 @@ def test_a_dead_backend_shows_its_error_and_keeps_its_secrets(closed, server, br
     assert "refused" in ok(broker, "GET", path)["status_reason"].lower()
     assert "hush" not in str(ok(broker, "GET", "/configs"))
     masked = {"backend": "http", "http": {"url": closed, "headers": shown["headers"]}}
-    assert api(broker, "PUT", "/configs", {"authentication": [masked]})[0] == 400
+    moved = masked | {"http": masked["http"] | {"url": server.url()}}
+    assert api(broker, "PUT", "/configs", {"authentication": [moved]})[0] == 400
+    ok(broker, "PUT", "/configs", {"authentication": [masked]})
     redirected = {"id": HTTP, "settings": shown | {"url": server.url()}}
     assert api(broker, "POST", "/authentication/probe", redirected)[0] == 400
     viewer = make_key(broker, "viewer", role="viewer")
