@@ -1,1 +1,0 @@
-import "../../assets/index-5jMZlo3V.js";
