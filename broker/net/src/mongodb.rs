@@ -1,4 +1,6 @@
 //! Connections to `MongoDB`.
+//!
+//! The driver speaks TLS through OpenSSL, because its rustls feature would bring in aws-lc.
 
 use std::fs::File;
 use std::io::{self, Write as _};

@@ -2,6 +2,8 @@
 //!
 //! A listener with [`SmSettings`] chooses the protocol by the client's hello. rustls performs
 //! RFC 8998 handshakes with a provider of SM algorithms; TLCP has a handshake of its own.
+//!
+//! SM2 and SM3 come from `gmcrypto-core`, and SM4 from `purecrypto`, which is faster on processors without GFNI.
 
 mod cbc;
 mod direction;

@@ -46,6 +46,7 @@ fn database_options() -> DbOptions {
     // Recovery stops at the first torn or corrupt group, as left by a power loss. Damage in the middle is removed
     // before opening, see `wal.rs`. Recovery flushes what it replays into synced tables, so writes that a killed
     // process left unsynced are durable before a replica reports them. `avoid_flush_during_recovery` must stay off.
+    // `paranoid_checks` must stay on, or RocksDB would replay groups that follow damage, and never compact a damaged table.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     options.set_max_total_wal_size(LOG_BYTES_MAX);
     // A recycled WAL file keeps its size, which makes syncs cheaper for the file system.
@@ -70,6 +71,7 @@ fn database_options() -> DbOptions {
 fn set_threads(database: &mut DbOptions, options: &Options) {
     let writers = u16::try_from(options.writers.get()).unwrap_or(u16::MAX);
     // `WriterPool` keeps the order of writes, and `PendingWrites` the consistency of snapshots.
+    // With unordered writes, RocksDB does not slow them down before it stops them for a compaction backlog.
     database.set_allow_concurrent_memtable_write(writers > 1);
     database.set_unordered_write(writers > 1);
     database.set_max_background_flushes(writers.div_ceil(2).into());

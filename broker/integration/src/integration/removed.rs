@@ -15,6 +15,7 @@ use crate::{Catalog, lock};
 const GRACE_PERIOD: Duration = Duration::from_hours(24);
 
 /// How often a cluster node purges a removed buffer, which outlasts a failover.
+/// A partition that has no leader during any of these purges keeps its entries, for an action of the same name.
 const LATE_PURGES: usize = 30;
 
 /// The pause before each of these purges.

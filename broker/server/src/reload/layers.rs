@@ -44,6 +44,7 @@ impl Layers {
         let shared = changes_of(config.values.clone(), scope);
         let mut inherited = Vec::new();
         for (key, change) in stored.0 {
+            // A restored group replaces the values of the lineage that it came from. Those of an unrelated one become the node's own.
             let is_superseded =
                 change.scope == scope || Some(change.scope) == config.origin.map(Scope::Cluster);
             if !is_superseded && shared.0.get(&key).is_none_or(|it| it.value != change.value) {

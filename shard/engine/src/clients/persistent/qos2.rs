@@ -97,6 +97,7 @@ impl Clients {
 
     /// When a retransmitted PUBLISH was first received, if it must be retained again. The topic's owner commits independently of
     /// the shards that write the dedup records, so a crash may have kept only those.
+    /// Like a retransmission at QoS 1, this can undo a deletion that came after the crash.
     pub(crate) fn unretained_since(
         &self,
         key: SessionKey,

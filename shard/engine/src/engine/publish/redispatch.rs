@@ -54,6 +54,7 @@ impl Engine {
 
     /// Redispatches a message that has found no member on this shard. Returns whether it is in the outbox, as it must be if its
     /// sender takes this shard's next commit for proof that it is `stored`.
+    /// Delaying that confirmation instead could deadlock two shards that return messages to each other.
     ///
     /// In a cluster, a shard that leads no partition has no outbox. Then the member had a clean session, or else the node's fencing
     /// token has changed and the sender picks again.

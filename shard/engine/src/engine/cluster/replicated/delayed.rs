@@ -1,4 +1,7 @@
 //! Delayed messages in a cluster: each is a record of a partition, and is scheduled on that partition's leader.
+//!
+//! Messages in transit can exceed the limit on their number. One that a rule publishes during a failover, or on a shard that
+//! leads nothing, counts as a new input for the rules' limits.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,6 @@
 //! Imports chunks of data into a partition, on its leader. A chunk is one log entry, and repeating it has no effect.
+//!
+//! For that, each imported session leaves a few producer numbers in its partition for good.
 
 mod sessions;
 mod spool;

@@ -176,6 +176,8 @@ impl Cluster {
     }
 
     /// Handles a request or its answer. Returns the replicas to apply.
+    ///
+    /// A copy is confirmed even if this node then refuses it for its own limits.
     pub(super) fn retained_frame(
         &mut self,
         from: Endpoint,

@@ -144,6 +144,8 @@ impl ReplicatedWills<'_> {
     }
 
     /// Withdraws a stored session's will at any later leader too.
+    ///
+    /// While too much is unconfirmed, the withdrawal is not sent, and a later leader may publish the will.
     #[inline(never)]
     pub(crate) fn withdraw(&mut self, key: SessionKey) {
         if let Some((id, session)) = self.id_of(key).zip(self.clients.sessions.get(key)) {

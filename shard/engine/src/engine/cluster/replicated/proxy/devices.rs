@@ -1,4 +1,6 @@
 //! Finds the proxied connections of gateways by client ID, for datagrams that come from a new address.
+//!
+//! Gateway commands do not find one by an ID that an authenticator assigns, or with isolated tenants.
 
 use std::collections::BTreeMap;
 
