@@ -312,9 +312,9 @@ impl Journal {
     }
 
     /// Submits as many batches as the store's ring accepts, unless the only one can stay open. Returns the numbers
-    /// of batches and operations submitted.
-    pub(crate) fn end_turn(&mut self, now: Instant, out: &mut Outputs) -> (u64, u64) {
-        let mut submitted = (0, 0);
+    /// of batches and operations submitted, and of messages that needed no write.
+    pub(crate) fn end_turn(&mut self, now: Instant, out: &mut Outputs) -> (u64, u64, u64) {
+        let mut submitted = (0, 0, 0);
         if self.last - self.durable > SUBMITTED_MAX / 2 || self.size > JOURNAL_BYTES_MAX / 2 {
             // Sync early, before the journal fills up.
             self.mark_urgent();
@@ -334,6 +334,8 @@ impl Journal {
             drop_removed_entries(&mut batch.operations);
             submitted.0 += 1;
             submitted.1 += batch.operations.len() as u64;
+            // Each message is dropped together with its removal.
+            submitted.2 += (self.capacity_hint - batch.operations.len()) as u64 / 2;
             self.submitted = batch.sequence.0;
             out.actions.push(Output::Store(batch));
         }

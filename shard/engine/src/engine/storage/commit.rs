@@ -63,9 +63,10 @@ impl Engine {
         if clients.has_reads() || self.stopping.has_begun() {
             clients.store.journal_mut().close_batch();
         }
-        let (batches, operations) = clients.store.journal_mut().end_turn(clients.now, out);
+        let (batches, operations, skipped) = clients.store.journal_mut().end_turn(clients.now, out);
         clients.counters.store_batches += batches;
         clients.counters.store_operations += operations;
+        clients.counters.store_skipped += skipped;
     }
 
     /// Whether [`Self::end_turn`] has writes or reads to submit.

@@ -283,6 +283,16 @@ fn a_message_that_is_removed_in_its_batch_is_not_written() {
 }
 
 #[test]
+fn a_turn_counts_the_messages_that_it_does_not_write() {
+    let mut journal = journal();
+    let [first, _, last] = [(); 3].map(|()| publish(&mut journal, |_| {}));
+    remove(&mut journal, first);
+    remove(&mut journal, last);
+    journal.close_batch();
+    assert_eq!(journal.end_turn(START, &mut Outputs::default()), (1, 1, 2));
+}
+
+#[test]
 fn a_replicated_message_is_written_even_if_its_batch_removes_it() {
     let mut journal = journal();
     let number = publish(&mut journal, |it| {
