@@ -3,6 +3,7 @@
 mod aged;
 mod rabbitmq;
 pub(crate) mod sessions;
+pub(crate) mod written;
 
 use std::path::PathBuf;
 
@@ -58,7 +59,7 @@ pub(crate) struct ReplicationOptions {
 pub(crate) fn run(options: &ReplicationOptions) -> Result<()> {
     let bench = Bench::new(&[BROKER, GENERATOR])?;
     if options.store.aged {
-        return aged::run(&bench, &options.store);
+        return aged::run(&bench, &options.store, options.rabbitmq.as_deref());
     }
     let mut table = Table::new("Figure|Skein|RabbitMQ|Ratio");
     // The measurements are slow, so keep the completed rows if one fails.

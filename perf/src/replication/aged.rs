@@ -1,19 +1,21 @@
 //! `perf replication --aged`: live traffic on a store that has many sessions and a backlog, beside a fresh one.
 
 use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use clap::{Args, value_parser};
+use clap::{Args, ValueEnum, value_parser};
 use loadgen_report::Report;
 use loadgen_report::document::Table;
 use loadgen_report::units::{Unit, float};
 
-use super::{NODES, cluster, sessions};
+use super::rabbitmq::RabbitMq;
+use super::{cluster, sessions, written};
 use crate::bench::{Bench, print_table, skein};
 use crate::client::Client;
-use crate::fleet::threads::Threads;
+use crate::fleet::threads::{SHARDS, Threads};
 use crate::load::Load;
-use crate::metrics::Metrics;
 use crate::process::Running;
 
 /// The consumers of each kind, each with its own publisher.
@@ -24,18 +26,21 @@ const SLOW: u32 = 10;
 const PACED: &str = "paced";
 const SATURATED: &str = "saturated";
 
-/// The size of a queued message.
+/// The size of a queued message. The store does not compress, so its content does not matter.
 const BACKLOG_PAYLOAD_BYTES: u32 = 2048;
 
-/// The threads that flush and compact.
-const TABLE_WRITERS: [&str; 3] = ["rocksdb:high", "rocksdb:low", "store-reclaim"];
+/// Brokers before 0.6.0 lack it.
+const SKIPPED: &str = "mqtt_store_skipped_total";
 
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Aged store")]
 pub(super) struct AgedOptions {
     /// Instead, compare an aged store with a fresh one, on one node and on three
-    #[arg(long, conflicts_with_all = ["rabbitmq", "rounds", "seconds", "sessions", "many_sessions"])]
+    #[arg(long, conflicts_with_all = ["rounds", "seconds", "sessions", "many_sessions"])]
     pub(super) aged: bool,
+    /// The stores to measure. Without a value, only the broker of --rabbitmq is measured
+    #[arg(long, requires = "aged", value_delimiter = ',', num_args = 0.., default_value = "one-fresh,one-aged,three-fresh,three-aged")]
+    aged_stores: Vec<Store>,
     /// Offline sessions
     #[arg(long, requires = "aged", default_value_t = 200_000, value_parser = value_parser!(u32).range(1..=10_000_000))]
     aged_sessions: u32,
@@ -50,95 +55,191 @@ pub(super) struct AgedOptions {
     aged_seconds: u32,
 }
 
-/// The results of one store. Times and bytes are per message, summed over the nodes.
-struct Sample {
-    messages_per_s: f64,
-    puback_p99_ns: f64,
-    threads: Threads,
-    wal_bytes: f64,
-    table_bytes: f64,
+/// The nodes of Skein, and the age of their stores.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Store {
+    OneFresh,
+    OneAged,
+    ThreeFresh,
+    ThreeAged,
 }
 
-pub(super) fn run(bench: &Bench, options: &AgedOptions) -> Result<()> {
-    let mut samples = Vec::new();
+/// The results of one store.
+struct Column {
+    title: &'static str,
+    /// `None` if the broker cannot sustain the rate.
+    paced: Option<Sample>,
+    saturated: Sample,
+}
+
+/// The results of one run. Times and bytes are per message, summed over the nodes.
+#[derive(Default)]
+struct Sample {
+    messages_per_s: f64,
+    messages_per_cpu_s: f64,
+    puback_p99_ns: f64,
+    /// The generator does not time the deliveries to slow consumers.
+    delivery_p99_ns: f64,
+    threads: Threads,
+    wal_bytes: Option<f64>,
+    table_bytes: Option<f64>,
+    /// The share of messages that were never written.
+    skipped: Option<f64>,
+}
+
+pub(super) fn run(bench: &Bench, options: &AgedOptions, rabbitmq: Option<&Path>) -> Result<()> {
+    ensure!(
+        !options.aged_stores.is_empty() || rabbitmq.is_some(),
+        "nothing to measure: give --aged-stores a value, or add --rabbitmq"
+    );
+    let own = options.aged_stores.iter();
+    let own = own.map(|store| measure_skein(bench, options, *store));
+    let theirs = rabbitmq
+        .iter()
+        .map(|it| measure_rabbitmq(bench, options, it));
     // The measurements are slow, so keep the completed columns if one fails.
-    let cases = [(1, false), (1, true), (NODES, false), (NODES, true)];
-    let result = cases.into_iter().try_for_each(|(count, is_aged)| {
-        let title = format!(
-            "{}, {}",
-            if count == 1 {
-                "One node"
-            } else {
-                "Three nodes"
-            },
-            if is_aged { "aged" } else { "fresh" }
+    let mut columns = Vec::new();
+    let result = own
+        .chain(theirs)
+        .try_for_each(|column| column.map(|it| columns.push(it)));
+    print_table(&table(&columns));
+    if rabbitmq.is_some() {
+        println!(
+            "RabbitMQ has quorum queues and a fresh store, which favours it over an aged one."
         );
-        eprintln!("{title}");
-        let sample = |nodes: &mut [Running]| {
-            if is_aged {
-                age(bench, options, nodes)?;
-            }
-            measure(bench, options, nodes)
-        };
-        let sample = if count == 1 {
-            sample(&mut [bench.start(&skein("node.shards = 1\n")?)?])
-        } else {
-            sample(&mut cluster(bench)?.running)
-        };
-        samples.push((title, sample?));
-        Ok(())
-    });
-    print_table(&table(&samples));
+    }
     result
+}
+
+fn measure_skein(bench: &Bench, options: &AgedOptions, store: Store) -> Result<Column> {
+    let (title, is_cluster, is_aged) = match store {
+        Store::OneFresh => ("One node, fresh", false, false),
+        Store::OneAged => ("One node, aged", false, true),
+        Store::ThreeFresh => ("Three nodes, fresh", true, false),
+        Store::ThreeAged => ("Three nodes, aged", true, true),
+    };
+    eprintln!("{title}");
+    let measure = |nodes: &mut [Running]| {
+        if is_aged {
+            age(bench, options, nodes)?;
+        }
+        Ok(Column {
+            title,
+            paced: Some(sample(bench, &paced(options), nodes)?),
+            saturated: sample(bench, &saturated(options), nodes)?,
+        })
+    };
+    if is_cluster {
+        measure(&mut cluster(bench)?.running)
+    } else {
+        measure(&mut [bench.start(&skein("node.shards = 1\n")?)?])
+    }
+}
+
+fn measure_rabbitmq(bench: &Bench, options: &AgedOptions, prefix: &Path) -> Result<Column> {
+    let title = "Three RabbitMQ nodes, fresh";
+    eprintln!("{title}");
+    let mut cluster = RabbitMq::form(prefix, &bench.interrupt)?;
+    let nodes = &mut cluster.running;
+    let mut measure = |run, load| {
+        // One at a time, because each creates a Raft group. Its leader is on the client's node.
+        let names = (0..PROMPT).flat_map(|index| consumers(run, index));
+        for (name, node) in names.zip(nodes.iter().cycle()) {
+            bench.interrupt.check()?;
+            Client::create_offline_session(node.address, &name, &name)?;
+        }
+        sample(bench, &load, nodes)
+    };
+    // This comes first, because an open loop above the capacity would not drain.
+    let saturated = measure(SATURATED, saturated(options))?;
+    let is_sustained = saturated.messages_per_s > f64::from(options.aged_rate);
+    if !is_sustained {
+        eprintln!("RabbitMQ does not sustain --aged-rate, so only its closed loop is measured");
+    }
+    let paced = is_sustained.then(|| measure(PACED, paced(options)));
+    Ok(Column {
+        title,
+        paced: paced.transpose()?,
+        saturated,
+    })
+}
+
+/// The client IDs, which are also the topics, of a run's consumers with this index.
+fn consumers(run: &str, index: u32) -> impl Iterator<Item = String> {
+    let kinds = [("prompt", PROMPT), ("slow", SLOW)].into_iter();
+    let kinds = kinds.filter(move |kind| index < kind.1);
+    kinds.map(move |(kind, _)| format!("{run}-{kind}-{index}"))
 }
 
 /// Stores the offline sessions and their backlog. The consumers' sessions lie among them, as in a fleet that has grown.
 fn age(bench: &Bench, options: &AgedOptions, nodes: &[Running]) -> Result<()> {
-    let (count, interrupt) = (options.aged_sessions, &bench.interrupt);
+    let (count, interrupt, began) = (options.aged_sessions, &bench.interrupt, Instant::now());
     for index in 0..PROMPT {
-        for (kind, _) in [("prompt", PROMPT), ("slow", SLOW)]
-            .into_iter()
-            .filter(|kind| index < kind.1)
-        {
-            for run in [PACED, SATURATED] {
-                let name = format!("{run}-{kind}-{index}");
-                Client::create_offline_session(nodes[0].address, &name, &name)?;
-            }
+        for name in consumers(PACED, index).chain(consumers(SATURATED, index)) {
+            Client::create_offline_session(nodes[0].address, &name, &name)?;
         }
         let numbers = count * index / PROMPT..count * (index + 1) / PROMPT;
         sessions::create(nodes, numbers, sessions::CONCURRENCY, interrupt)?;
     }
+    eprintln!("{count} sessions after {:.0?}", began.elapsed());
     let messages = options.aged_megabytes * ((1 << 20) / BACKLOG_PAYLOAD_BYTES);
     let payload = [0; BACKLOG_PAYLOAD_BYTES as usize];
-    sessions::queue(nodes, count, messages, &payload, interrupt)
+    sessions::queue(nodes, count, messages, &payload, interrupt)?;
+    let tables = Unit::Bytes.format(nodes[0].metric("skein_store_tables_bytes")?);
+    eprintln!(
+        "{messages} queued messages after {:.0?}; a node has {tables} of tables",
+        began.elapsed()
+    );
+    Ok(())
 }
 
-fn measure(bench: &Bench, options: &AgedOptions, nodes: &mut [Running]) -> Result<Sample> {
+/// Fails if a message is refused or lost.
+fn sample(bench: &Bench, load: &Load, nodes: &mut [Running]) -> Result<Sample> {
     let pids: Vec<_> = nodes.iter().flat_map(Running::pids).collect();
-    let rate = options.aged_rate / (PROMPT + SLOW) * PROMPT;
-    let (threads, bytes) = (Threads::read(&pids), written_bytes(nodes, &pids)?);
-    let paced = traffic(PACED, &format!("rate = {rate}"), options).run(bench, nodes)?;
-    let count = acknowledged(&paced)?;
+    let is_skein = Threads::read(&pids).pools().contains(SHARDS);
+    let counters = |nodes: &[Running]| -> Result<[Option<f64>; 3]> {
+        if !is_skein {
+            return Ok([None; 3]);
+        }
+        let (wal, tables) = (written::wal_bytes(nodes)?, written::table_bytes(nodes)?);
+        Ok([Some(wal), Some(tables), written::total(nodes, SKIPPED).ok()])
+    };
+    let (before, threads) = (counters(nodes)?, Threads::read(&pids));
+    let report = load.run(bench, nodes)?;
+    let count = acknowledged(&report)?;
     let threads = Threads::read(&pids).minus(&threads).per(count);
-    let after = written_bytes(nodes, &pids)?;
-    let stage = paced.measured().next().context("no measured stage")?;
-    let latency = stage.latency.acknowledged.as_ref().context("no PUBACK")?;
-    let saturated = traffic(SATURATED, "window = 32", options).run(bench, nodes)?;
-    acknowledged(&saturated)?;
-    let stage = saturated.measured().next().context("no measured stage")?;
+    let after = counters(nodes)?;
+    let [wal_bytes, table_bytes, skipped] =
+        [0, 1, 2].map(|at| Some((after[at]? - before[at]?) / count));
+    let stage = report.measured().next().context("no measured stage")?;
+    let messages = float(stage.messages.acknowledged);
+    let puback = stage.latency.acknowledged.as_ref().context("no PUBACK")?;
     Ok(Sample {
-        messages_per_s: float(stage.messages.acknowledged) / stage.seconds,
-        puback_p99_ns: float(latency.p99_ns),
+        messages_per_s: messages / stage.seconds,
+        messages_per_cpu_s: messages / stage.broker.as_ref().context("no CPU time")?.cpu_s,
+        puback_p99_ns: float(puback.p99_ns),
+        delivery_p99_ns: float(stage.primary_latency().context("no delivery")?.p99_ns),
         threads,
-        wal_bytes: (after.0 - bytes.0) / count,
-        table_bytes: (after.1 - bytes.1) / count,
+        wal_bytes,
+        table_bytes,
+        skipped,
     })
 }
 
+fn paced(options: &AgedOptions) -> Load {
+    let rate = options.aged_rate / (PROMPT + SLOW) * PROMPT;
+    traffic(PACED, &format!("rate = {rate}"), options)
+}
+
+/// Only the slow consumers build a backlog, at the rate of the paced run, so the disk does not fill.
+fn saturated(options: &AgedOptions) -> Load {
+    traffic(SATURATED, "window = 32", options)
+}
+
 /// QoS 1 messages of 256 bytes for persistent consumers. `pace` is a TOML key and value for the publishers of the prompt
-/// ones. A slow one takes half of what it is sent.
+/// ones. A slow one takes half of what it is sent, so the drain stage lasts until its timeout.
 fn traffic(run: &str, pace: &str, options: &AgedOptions) -> Load {
-    let each = options.aged_rate / (PROMPT + SLOW);
+    let (each, seconds) = (options.aged_rate / (PROMPT + SLOW), options.aged_seconds);
     let pairs = |kind: &str, clients: u32, reading: &str, pace: &str| {
         let name = format!("{run}-{kind}-${{i}}");
         format!(
@@ -152,12 +253,27 @@ fn traffic(run: &str, pace: &str, options: &AgedOptions) -> Load {
         format!("acks_per_s = {}", each / 2),
         format!("rate = {}", each * SLOW),
     );
-    let scenario = format!(
-        "version = 4\nwarm_up = \"1s\"\ndrain = \"30s\"\n{}{}",
-        pairs("prompt", PROMPT, "", pace),
-        pairs("slow", SLOW, &reading, &slow_pace)
+    let prompt = pairs("prompt", PROMPT, "", pace);
+    let slow = pairs("slow", SLOW, &reading, &slow_pace);
+    let text = format!(
+        r#"
+name = "{run}"
+run.version = 4
+stage = [
+  {{ name = "subscribe", until = "sent", at_most = "1m", do = [{{ verb = "connect", groups = ["prompt", "slow"], window = 8 }}] }},
+  {{ name = "connect", until = "sent", at_most = "1m", do = [{{ verb = "connect", groups = ["to-prompt", "to-slow"], window = 8 }}] }},
+  {{ name = "warm-up", until = "1s", do = [{{ verb = "publish", groups = ["to-prompt", "to-slow"] }}] }},
+  {{ name = "measure", until = "{seconds}s", measured = true }},
+  {{ name = "stop", until = "sent", at_most = "1m", do = [{{ verb = "stop", groups = ["to-prompt", "to-slow"] }}] }},
+  {{ name = "drain", until = "settled", at_most = "5s" }},
+  {{ name = "disconnect", until = "sent", at_most = "10s", do = [{{ verb = "disconnect", groups = ["prompt", "slow", "to-prompt", "to-slow"] }}] }},
+]
+{prompt}{slow}"#
     );
-    Load::scenario(&scenario, options.aged_seconds)
+    Load {
+        scenario: Some(text),
+        ..Load::new("run", seconds)
+    }
 }
 
 /// The messages of all stages. Fails if one was refused.
@@ -168,38 +284,50 @@ fn acknowledged(report: &Report) -> Result<f64> {
     Ok(float(stages.map(|it| it.messages.acknowledged).sum()))
 }
 
-/// The bytes of WAL and of tables that the nodes have written.
-fn written_bytes(nodes: &[Running], pids: &[u32]) -> Result<(f64, f64)> {
-    let wal = |node: &Running| node.metric("skein_store_group_bytes_total");
-    let (threads, mut tables) = (Threads::read(pids), 0.0);
-    for pool in TABLE_WRITERS {
-        let ids = threads.ids(pool);
-        ensure!(!ids.is_empty(), "the broker has no thread named {pool}");
-        for id in ids {
-            let id = id.display();
-            tables += Metrics::read(&format!("/proc/{id}/task/{id}/io"))?.value("wchar:")?;
-        }
-    }
-    Ok((nodes.iter().map(wal).sum::<Result<_>>()?, tables))
-}
-
-fn table(samples: &[(String, Sample)]) -> Table {
-    let mut table = Table::new("Figure").columns(samples.iter().map(|it| it.0.as_str()));
-    let mut row = |label: &str, unit: Unit, figure: &dyn Fn(&Sample) -> f64| {
-        table.row(label, samples.iter().map(|it| unit.format(figure(&it.1))));
+fn table(columns: &[Column]) -> Table {
+    let mut table = Table::new("Figure").columns(columns.iter().map(|it| it.title));
+    let mut row = |label: &str, unit: Unit, figure: &dyn Fn(&Sample) -> Option<f64>| {
+        let cell = |it: &Column| unit.format_option(figure(&it.saturated));
+        table.row(format!("{label}, closed loop"), columns.iter().map(cell));
     };
-    row("Messages per second, closed loop", Unit::Count, &|it| {
-        it.messages_per_s
+    row("Messages per second", Unit::Count, &|it| {
+        Some(it.messages_per_s)
     });
-    row("PUBACK p99", Unit::Nanoseconds, &|it| it.puback_p99_ns);
+    row("Messages per broker CPU-second", Unit::Count, &|it| {
+        Some(it.messages_per_cpu_s)
+    });
+    row("Never written", Unit::Share, &|it| it.skipped);
+    row("Table bytes per message", Unit::Count, &|it| it.table_bytes);
+
+    let mut row = |label: &str, unit: Unit, figure: &dyn Fn(&Sample) -> Option<f64>| {
+        let cell = |it: &Column| unit.format_option(it.paced.as_ref().and_then(figure));
+        table.row(label, columns.iter().map(cell));
+    };
+    row("Messages per second, paced", Unit::Count, &|it| {
+        Some(it.messages_per_s)
+    });
+    row("PUBACK p99", Unit::Nanoseconds, &|it| {
+        Some(it.puback_p99_ns)
+    });
+    row("Delivery p99, prompt consumers", Unit::Nanoseconds, &|it| {
+        Some(it.delivery_p99_ns)
+    });
+    row("Never written", Unit::Share, &|it| it.skipped);
     row("WAL bytes per message", Unit::Count, &|it| it.wal_bytes);
     row("Table bytes per message", Unit::Count, &|it| it.table_bytes);
-    let pools: BTreeSet<_> = samples.iter().flat_map(|it| it.1.threads.pools()).collect();
+    row("CPU time per message", Unit::Microseconds, &|it| {
+        Some(it.threads.total())
+    });
+    let time = |sample: &Sample, pool: &str| {
+        let is_skein = sample.threads.pools().contains(SHARDS);
+        is_skein.then(|| sample.threads.pool(pool).total)
+    };
+    let samples = || columns.iter().filter_map(|it| it.paced.as_ref());
+    let pools: BTreeSet<_> = samples().flat_map(|it| it.threads.pools()).collect();
     for pool in pools {
-        let time = |sample: &Sample| sample.threads.pool(pool).total;
-        if samples.iter().any(|it| time(&it.1) >= 0.01) {
+        if samples().any(|it| time(it, pool) >= Some(0.01)) {
             let label = format!("CPU time per message, {pool}");
-            row(&label, Unit::Microseconds, &time);
+            row(&label, Unit::Microseconds, &|it| time(it, pool));
         }
     }
     table
@@ -210,26 +338,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_store_has_a_column_and_each_busy_thread_a_row() {
-        let sample = |table_bytes, compaction| Sample {
-            messages_per_s: 1.0,
-            puback_p99_ns: 1.0,
-            threads: Threads::of(&[(1, "rocksdb:low", compaction), (1, "idle", 0.0)]),
-            wal_bytes: 1.0,
-            table_bytes,
+    fn each_store_has_a_column_and_each_busy_thread_of_skein_a_row() {
+        let own = Sample {
+            threads: Threads::of(&[
+                (1, "shard-0", 9.0),
+                (1, "rocksdb:low", 20.0),
+                (1, "idle", 0.0),
+            ]),
+            table_bytes: Some(6800.0),
+            ..Sample::default()
         };
-        let samples = [
-            ("fresh", sample(100.0, 0.0)),
-            ("aged", sample(6800.0, 20.0)),
-        ];
-        let text = table(&samples.map(|(title, it)| (title.to_owned(), it))).markdown();
-        assert!(
-            text.contains("| Table bytes per message | 100 | 6,800 |"),
-            "{text}"
-        );
-        assert!(
-            text.contains("rocksdb:low") && !text.contains("idle"),
-            "{text}"
-        );
+        let other = Sample {
+            threads: Threads::of(&[(1, "erts_sched_1", 300.0)]),
+            ..Sample::default()
+        };
+        let column = |paced| Column {
+            title: "store",
+            paced,
+            saturated: Sample::default(),
+        };
+        let text = table(&[Some(own), Some(other), None].map(column)).markdown();
+        for row in [
+            "| Table bytes per message | 6,800 | - | - |",
+            "| Never written | - | - | - |",
+            "| CPU time per message | 29.0 µs | 300 µs | - |",
+            "rocksdb:low | 20.0 µs | - | - |",
+        ] {
+            assert!(text.contains(row), "{row} is not in\n{text}");
+        }
+        assert!(!text.contains("idle") && !text.contains("erts"), "{text}");
     }
 }
