@@ -1,14 +1,15 @@
 //! `perf gate`: compares noise-resistant figures with the baseline in `perf/baseline.toml`.
 //!
 //! Counts, not times: they are the same on a busy machine. `catalogue.rs` lists what is measured,
-//! `allocated.rs`, `callgrind.rs`, `cluster.rs`, `memory.rs`, `stored.rs` and `system_calls.rs` measure it, `judge.rs`
-//! compares.
+//! `allocated.rs`, `callgrind.rs`, `cluster.rs`, `consumed.rs`, `memory.rs`, `stored.rs` and `system_calls.rs` measure it,
+//! `judge.rs` compares.
 
 mod allocated;
 mod baseline;
 mod callgrind;
 mod catalogue;
 mod cluster;
+mod consumed;
 mod figure;
 mod idle_clients;
 mod judge;
@@ -21,7 +22,7 @@ mod system_calls;
 mod table;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::{Path, PathBuf, absolute};
 use std::process::ExitCode;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -73,6 +74,9 @@ pub(crate) struct GateOptions {
     /// The baseline, if not perf/baseline.toml
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
+    /// Watch this broker, such as an earlier release, instead of building one
+    #[arg(long, value_name = "FILE")]
+    broker: Option<PathBuf>,
     /// Only list the figures
     #[arg(long)]
     list: bool,
@@ -129,7 +133,7 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
         );
     }
     let compiler = build::compiler()?;
-    let rows = rows(&sources, &chosen, options.plant, &baseline)?;
+    let rows = rows(&sources, &chosen, options, &baseline)?;
     let passed = rows.iter().all(Row::passes);
     if let Some(json) = &options.json {
         write_json(json, &compiler, passed, &rows)?;
@@ -158,11 +162,11 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
 fn rows(
     sources: &[Source],
     chosen: &dyn Fn(&str) -> bool,
-    plant: Option<InjectedCost>,
+    options: &GateOptions,
     baseline: &Baseline,
 ) -> Result<Vec<Row>> {
     let judge = |(figure, value)| judge::judge(figure, value, baseline);
-    let measured = measure(sources, chosen, plant)?;
+    let measured = measure(sources, chosen, options)?;
     let mut rows: Vec<Row> = measured.into_iter().map(judge).collect();
     let of_broker = sources.iter().filter(|it| it.program == build::BROKER);
     let noisy: Vec<_> = of_broker.flat_map(Source::figures).collect();
@@ -174,7 +178,10 @@ fn rows(
         if !noisy.iter().any(|figure| has_failed(&figure.name)) {
             break;
         }
-        for again in measure(sources, &has_failed, plant)?.into_iter().map(judge) {
+        for again in measure(sources, &has_failed, options)?
+            .into_iter()
+            .map(judge)
+        {
             if let Some(row) = rows.iter_mut().find(|row| row.name == again.name) {
                 *row = again;
             }
@@ -187,21 +194,26 @@ fn rows(
 fn measure(
     sources: &[Source],
     chosen: &dyn Fn(&str) -> bool,
-    plant: Option<InjectedCost>,
+    options: &GateOptions,
 ) -> Result<Vec<(Figure, Result<f64>)>> {
     let mut bench = Bench::new(&[])?;
     let needed = |source: &&Source| source.figures().iter().any(|figure| chosen(&figure.name));
     let sources: Vec<&Source> = sources.iter().filter(needed).collect();
     let wanted = || sources.iter().map(|source| source.program);
     bench.programs = build_counted(wanted(), &bench.interrupt)?;
-    // Its memory and system calls do not depend on optimisation.
-    let broker = wanted().filter(|program| *program == build::BROKER);
-    bench.programs.add(broker, Profile::Dev, &bench.interrupt)?;
+    if let Some(path) = &options.broker {
+        ensure!(path.is_file(), "{} is missing", path.display());
+        bench.programs.insert(build::BROKER, absolute(path)?);
+    } else {
+        // Its memory and system calls do not depend on optimisation.
+        let broker = wanted().filter(|program| *program == build::BROKER);
+        bench.programs.add(broker, Profile::Dev, &bench.interrupt)?;
+    }
     let started = Instant::now();
     let results = measure_sources(&sources, |source| {
         bench.interrupt.check()?;
         eprintln!("perf: measuring {}", source.name);
-        source.measure(&bench, plant)
+        source.measure(&bench, options.plant)
     });
     bench.interrupt.check()?;
     let mut measured = Vec::new();

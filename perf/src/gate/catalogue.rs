@@ -164,6 +164,8 @@ fn running_broker() -> Vec<Source> {
         calls("fifty-pairs-qos0", 50, 1, Qos::AtMostOnce, 220),
         source("stored-for-absent", "message", Method::Stored),
         source("stored-for-many-absent", "session", Method::StoredForMany),
+        source("beside-backlog", "message", Method::BesideBacklog),
+        source("replicated", "message", Method::Replicated),
         connection("idle-connection", MemoryItem::Connection),
         connection(
             "idle-connection-with-subscription",

@@ -19,6 +19,8 @@ pub(crate) enum Kind {
     RouteQueries,
     /// System calls of all threads.
     SystemCalls,
+    /// Bytes that flushes and compactions write.
+    TableBytes,
     /// Shards without a persistent session.
     UnusedShards,
 }
@@ -57,6 +59,7 @@ impl Kind {
             Self::LogBytes => "log bytes",
             Self::RouteQueries => "route queries",
             Self::SystemCalls => "system calls",
+            Self::TableBytes => "table bytes",
             Self::UnusedShards => "unused shards",
         }
     }
@@ -66,7 +69,7 @@ impl Kind {
     /// At least twice the spread seen during concurrent builds; `perf/README.md` has the table.
     pub(crate) const fn tolerance(self) -> f64 {
         match self {
-            Self::Allocations | Self::RouteQueries | Self::UnusedShards => 0.0,
+            Self::Allocations | Self::RouteQueries | Self::TableBytes | Self::UnusedShards => 0.0,
             Self::Bytes => 0.06,
             Self::Connections => 0.25,
             Self::LinkFrames => 0.1,
@@ -80,6 +83,8 @@ impl Kind {
         match self {
             Self::Allocations => 0.01,
             Self::LinkFrames | Self::RouteQueries => 0.1,
+            // One compaction more or less multiplies a small value, so a fixed limit decides.
+            Self::TableBytes => 1000.0,
             Self::Bytes
             | Self::Connections
             | Self::Instructions

@@ -7,7 +7,7 @@ use super::callgrind::{self, COUNTED, Operations};
 use super::figure::{Figure, Kind};
 use super::memory::{self, MemoryItem};
 use super::pairs::Traffic;
-use super::{allocated, cluster, stored, system_calls};
+use super::{allocated, cluster, consumed, stored, system_calls};
 use crate::bench::Bench;
 use crate::build::Program;
 
@@ -38,6 +38,8 @@ pub(crate) struct Source {
 pub(crate) enum Method {
     /// Heap bytes with this many items, as counted by the program.
     Allocated(u32),
+    /// Table bytes for consumed messages beside the queues of offline sessions.
+    BesideBacklog,
     /// Connections, frames and the spread of work in a cluster.
     Cluster,
     /// Instructions and allocations under callgrind, optionally only within matching functions.
@@ -45,6 +47,8 @@ pub(crate) enum Method {
     Counted(Operations, Option<&'static str>),
     /// Resident bytes of the broker.
     Memory(MemoryItem),
+    /// Log bytes of three nodes for consumed messages.
+    Replicated,
     /// Route queries between the shards of a broker.
     RouteQueries,
     /// System calls and log bytes for messages to an offline session.
@@ -75,7 +79,8 @@ impl Source {
             Method::Allocated(_) | Method::Memory(_) => &[Kind::Bytes],
             Method::RouteQueries => &[Kind::RouteQueries],
             Method::Stored => &[Kind::SystemCalls, Kind::LogBytes],
-            Method::StoredForMany => &[Kind::LogBytes],
+            Method::BesideBacklog => &[Kind::TableBytes],
+            Method::Replicated | Method::StoredForMany => &[Kind::LogBytes],
             Method::SystemCalls(_) => &[Kind::SystemCalls],
         };
         let figure = |kind: &Kind| Figure::new(&self.name, *kind, self.item);
@@ -90,6 +95,7 @@ impl Source {
             Method::Allocated(items) => {
                 vec![allocated::measure(path, &arguments, items, interrupt)?]
             }
+            Method::BesideBacklog => vec![consumed::beside_backlog(bench)?],
             Method::Cluster => cluster::measure(bench)?,
             Method::Counted(operations, function_pattern) => {
                 let injected = match plant.filter(|_| function_pattern == Some(COUNTED)) {
@@ -103,6 +109,7 @@ impl Source {
                 vec![costs.instructions, costs.allocations]
             }
             Method::Memory(held) => vec![memory::measure(path, held, interrupt)?],
+            Method::Replicated => vec![consumed::replicated(bench)?],
             Method::RouteQueries => vec![cluster::route_queries(bench)?],
             Method::Stored => stored::measure(path, interrupt)?.to_vec(),
             Method::StoredForMany => vec![stored::measure_for_many(path, interrupt)?],
