@@ -38,9 +38,7 @@ const BACKLOG_PAYLOAD_BYTES: usize = 2048;
 const BACKLOG_ROUNDS: u32 = 32;
 const LIVE_ROUNDS: u32 = 200;
 
-/// Time without writes after which flushes and compactions count as complete.
-const QUIET_TIME: Duration = Duration::from_millis(500);
-const TIMEOUT: Duration = Duration::from_mins(1);
+const API_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A persistent session that is subscribed to its own topic.
 struct Device {
@@ -85,9 +83,9 @@ pub(super) fn beside_backlog(bench: &Bench) -> Result<f64> {
     }
     // The API opens after the MQTT listeners.
     let scrape = || Ok(Metrics::scrape(nodes[0].others[0]).ok());
-    bench.interrupt.wait_for("the API", TIMEOUT, scrape)?;
+    bench.interrupt.wait_for("the API", API_TIMEOUT, scrape)?;
     let written = || -> Result<[f64; 2]> {
-        nodes[0].await_quiet(QUIET_TIME, TIMEOUT)?;
+        written::await_compactions(&nodes, &bench.interrupt)?;
         Ok([written::wal_bytes(&nodes)?, written::table_bytes(&nodes)?])
     };
     let before = written()?;

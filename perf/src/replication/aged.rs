@@ -174,17 +174,15 @@ fn consumers(run: &str, index: u32) -> impl Iterator<Item = String> {
 /// Stores the offline sessions and their backlog. The consumers' sessions lie among them, as in a fleet that has grown.
 fn age(bench: &Bench, options: &AgedOptions, nodes: &[Running]) -> Result<()> {
     let (count, interrupt, began) = (options.aged_sessions, &bench.interrupt, Instant::now());
-    for index in 0..PROMPT {
-        for name in consumers(PACED, index).chain(consumers(SATURATED, index)) {
-            Client::create_offline_session(nodes[0].address, &name, &name)?;
-        }
-        let numbers = count * index / PROMPT..count * (index + 1) / PROMPT;
-        sessions::create(nodes, numbers, sessions::CONCURRENCY, interrupt)?;
-    }
+    let both = |index| consumers(PACED, index).chain(consumers(SATURATED, index));
+    let others: Vec<_> = (0..PROMPT).flat_map(both).collect();
+    sessions::create(nodes, count, &others, sessions::CONCURRENCY, interrupt)?;
     eprintln!("{count} sessions after {:.0?}", began.elapsed());
     let messages = options.aged_megabytes * ((1 << 20) / BACKLOG_PAYLOAD_BYTES);
     let payload = [0; BACKLOG_PAYLOAD_BYTES as usize];
     sessions::queue(nodes, count, messages, &payload, interrupt)?;
+    // The backlog's own compactions must not count towards the live messages.
+    written::await_compactions(nodes, interrupt)?;
     let tables = Unit::Bytes.format(nodes[0].metric("skein_store_tables_bytes")?);
     eprintln!(
         "{messages} queued messages after {:.0?}; a node has {tables} of tables",

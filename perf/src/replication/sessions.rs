@@ -1,5 +1,6 @@
 //! Many sessions with one subscription each: their memory, and the time to resume them after a kill.
 
+use std::collections::BTreeMap;
 use std::iter::repeat_with;
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -61,22 +62,30 @@ pub(super) fn store(
     interrupt: &Interrupt,
 ) -> Result<(f64, f64)> {
     let (before, began) = (memory(nodes), Instant::now());
-    create(nodes, 0..count, concurrency, interrupt)?;
+    create(nodes, count, &[], concurrency, interrupt)?;
     let (time, after) = (began.elapsed(), memory(nodes));
     let [from, to] = [before, after].map(|bytes| Unit::Bytes.format(bytes));
     eprintln!("{count} sessions in {time:.0?}; memory grew from {from} to {to}");
     Ok((after, after - before))
 }
 
-/// Creates the offline sessions with these numbers.
+/// Creates `count` offline sessions, and the `others` evenly among them. Each of those subscribes to its client ID.
 pub(super) fn create(
     nodes: &[Running],
-    numbers: Range<u32>,
+    count: u32,
+    others: &[String],
     concurrency: usize,
     interrupt: &Interrupt,
 ) -> Result<()> {
-    for_each(nodes, numbers, concurrency, interrupt, |address, name| {
-        Client::create_offline_session(address, name, &topic(name))
+    let mut followers = BTreeMap::<_, Vec<_>>::new();
+    for (index, other) in (0..).zip(others) {
+        let number = u32::try_from(index * u64::from(count) / others.len() as u64)?;
+        followers.entry(client_id(number)).or_default().push(other);
+    }
+    for_each(nodes, 0..count, concurrency, interrupt, |address, name| {
+        Client::create_offline_session(address, name, &topic(name))?;
+        let mut others = followers.get(name).into_iter().flatten();
+        others.try_for_each(|it| Client::create_offline_session(address, it, it))
     })?;
     Ok(())
 }

@@ -1,8 +1,11 @@
 //! The bytes that Skein's stores have written since they started.
 
+use std::time::{Duration, Instant};
+
 use anyhow::{Result, ensure};
 
 use crate::fleet::threads::Threads;
+use crate::interrupt::Interrupt;
 use crate::metrics::Metrics;
 use crate::process::Running;
 
@@ -11,6 +14,10 @@ pub(crate) const FLUSH: &str = "rocksdb:high";
 
 /// The threads that compact tables.
 pub(crate) const COMPACTION: [&str; 2] = ["rocksdb:low", "store-reclaim"];
+
+/// Time without table writes after which flushes and compactions count as complete.
+const QUIET_TIME: Duration = Duration::from_secs(2);
+const QUIET_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The WAL bytes of all nodes.
 pub(crate) fn wal_bytes(nodes: &[Running]) -> Result<f64> {
@@ -30,6 +37,18 @@ pub(crate) fn table_bytes(nodes: &[Running]) -> Result<f64> {
         }
     }
     Ok(bytes)
+}
+
+/// Waits until the nodes have stopped writing tables.
+pub(crate) fn await_compactions(nodes: &[Running], interrupt: &Interrupt) -> Result<()> {
+    let (mut last, mut since) = (0.0, Instant::now());
+    interrupt.wait_for("compactions", QUIET_TIMEOUT, || {
+        let bytes = table_bytes(nodes)?;
+        if bytes > last {
+            (last, since) = (bytes, Instant::now());
+        }
+        Ok((since.elapsed() >= QUIET_TIME).then_some(()))
+    })
 }
 
 /// The sum of a metric over all nodes.
