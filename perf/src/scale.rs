@@ -1,6 +1,7 @@
 //! `perf scale`: projects the resources of a large fleet from unit costs measured on this machine.
 
 mod access;
+mod compaction;
 mod logs;
 mod measured;
 mod model;

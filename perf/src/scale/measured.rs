@@ -12,7 +12,7 @@ use super::access::{self, AUTHENTICATION, AUTHORIZATION};
 use super::logs::keeping_logs;
 use super::model::{Costs, REPLICAS};
 use super::series::{Series, sample, shard_time};
-use super::{state, workloads};
+use super::{compaction, state, workloads};
 use crate::adapter::{self, Transport};
 use crate::bench::{Bench, concurrently, skein};
 use crate::build::{BROKER, GENERATOR};
@@ -28,6 +28,7 @@ use crate::gate::connection;
 use crate::load::Load;
 use crate::process::Running;
 use crate::replication::sessions::{CONNECTED, connected};
+use crate::replication::written::{COMPACTION, FLUSH};
 
 /// The default of EMQ's load generator, and that of most client libraries.
 const PAIRS_KEEP_ALIVE_S: f64 = 300.0;
@@ -68,6 +69,9 @@ pub(super) struct Sizes {
     /// Seconds per rate
     #[arg(long, default_value_t = 4, value_parser = value_parser!(u32).range(1..=600))]
     seconds: u32,
+    /// Seconds of the closed loop that measures flushes and compactions
+    #[arg(long, default_value_t = 90, value_parser = value_parser!(u32).range(1..=3600))]
+    compaction_seconds: u32,
     /// Retained messages and filters whose size is measured, and twice the number of users
     #[arg(long, default_value_t = 400_000, value_parser = value_parser!(u32).range(4_000..=2_000_000))]
     records: u32,
@@ -211,8 +215,16 @@ impl Measured {
                 self.message_link_bytes = series.samples[0].network_bytes - client_bytes;
                 (costs.shard, costs.serial_us) = (series.shard(), serial_us(&series, REPLICAS));
                 self.series.push(series);
-                let load = workloads::fleet(Workload::closed_loop, rates[0], 2 * sizes.seconds)?;
-                costs.serial_us.extend(store_us(bench, nodes, load)?);
+                let load = |seconds| workloads::fleet(Workload::closed_loop, rates[0], seconds);
+                costs.table_us = Some(compaction::table_us(
+                    bench,
+                    nodes,
+                    sizes.compaction_seconds,
+                    load,
+                )?);
+                costs
+                    .serial_us
+                    .extend(store_us(bench, nodes, load(2 * sizes.seconds)?)?);
                 Ok(())
             },
         )?;
@@ -355,7 +367,7 @@ fn serial_us(series: &Series, nodes: u32) -> Vec<(String, f64)> {
     others.map(|name| (name.to_owned(), time(name))).collect()
 }
 
-/// The same for the store. Its writer gets a low priority, so that its group commits are as large as at its limit.
+/// The same for the store, without flushes and compactions. Its writer gets a low priority, so that its group commits are as large as at its limit.
 fn store_us(bench: &Bench, nodes: &mut [Running], load: Load) -> Result<Vec<(String, f64)>> {
     let pids: Vec<_> = nodes.iter().flat_map(Running::pids).collect();
     let mut renice = Command::new("renice");
@@ -377,8 +389,9 @@ fn store_us(bench: &Bench, nodes: &mut [Running], load: Load) -> Result<Vec<(Str
             0.0
         }
     };
-    let pools = sample.threads.pools().into_iter().filter(|it| is_store(it));
+    let pools = sample.threads.pools().into_iter();
     Ok(pools
+        .filter(|it| is_store(it) && *it != FLUSH && !COMPACTION.contains(it))
         .map(|it| (it.to_owned(), busiest(it) + waiting(it)))
         .collect())
 }

@@ -31,6 +31,8 @@ pub(super) struct Costs {
     pub(super) ping_us: f64,
     /// The threads that a larger node has no more of, each with its time per message of the node.
     pub(super) serial_us: Vec<(String, f64)>,
+    /// Flushes and compactions per message, for all its copies. `None` if no message is stored.
+    pub(super) table_us: Option<[f64; 2]>,
     /// A connected device, on all nodes together.
     pub(super) session_bytes: f64,
     pub(super) socket_bytes: f64,
@@ -66,16 +68,34 @@ pub(super) const AS_PUBLISHED: Limits = Limits {
     spare_nodes: 0,
 };
 
+/// How much more EMQ measured than this model gives for EMQX.
+const CPU_ERROR: f64 = 97.0 / 32.5;
+const MEMORY_ERROR: f64 = 113.0 / 90.7;
+
+/// [`HEADROOM`], if the model errs as much for Skein.
+pub(super) const WITH_ERRORS: Limits = Limits {
+    cpu: HEADROOM.cpu / CPU_ERROR,
+    broker_memory: HEADROOM.broker_memory / MEMORY_ERROR,
+    memory: HEADROOM.memory / MEMORY_ERROR,
+    ..HEADROOM
+};
+
 /// What a node can run out of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Resource {
     Memory,
     Shards,
     SerialThread,
+    /// By default one compaction runs at a time, so flushes and compactions each count as one thread.
+    Compaction,
 }
 
-pub(super) const RESOURCES: [Resource; 3] =
-    [Resource::Memory, Resource::Shards, Resource::SerialThread];
+pub(super) const RESOURCES: [Resource; 4] = [
+    Resource::Memory,
+    Resource::Shards,
+    Resource::SerialThread,
+    Resource::Compaction,
+];
 
 /// A fleet with one set of costs.
 pub(super) struct Projection<'a> {
@@ -103,7 +123,14 @@ impl Projection<'_> {
             resources.iter().all(|resource| match resource {
                 Resource::Memory => self.free_bytes(nodes, limits) >= 0.0,
                 Resource::Shards => self.shard_utilization(nodes) <= limits.cpu,
-                Resource::SerialThread => self.serial_utilization(nodes) <= limits.cpu,
+                Resource::SerialThread => {
+                    let mut times = self.costs.serial_us.iter();
+                    times.all(|it| self.serial_utilization(nodes, it.1) <= limits.cpu)
+                }
+                Resource::Compaction => {
+                    let mut times = self.costs.table_us.into_iter().flatten();
+                    times.all(|it| self.serial_utilization(nodes, it) <= limits.cpu)
+                }
             })
         })
     }
@@ -146,13 +173,12 @@ impl Projection<'_> {
         led * remote(nodes) / remote(REPLICAS)
     }
 
-    fn serial_utilization(&self, nodes: u32) -> f64 {
+    fn serial_utilization(&self, nodes: u32, time_us: f64) -> f64 {
         let mut share = 1.0 / f64::from(nodes);
         if self.costs.is_replicated {
             // Every node stores the retained will of every reconnect, at the cost of one copy of a message.
             share += 1.0 / f64::from(RECONNECT_EVERY * REPLICAS);
         }
-        let time_us = self.costs.busiest_serial().map_or(0.0, |it| it.1);
         share * self.fleet.messages_per_s * time_us / 1e6
     }
 
@@ -226,6 +252,19 @@ mod tests {
         };
         for cores in [64, 128] {
             assert_eq!(nodes(Fleet { cores, ..FLEET }, &costs, HEADROOM), Some(22));
+        }
+    }
+
+    #[test]
+    fn the_slower_of_flushes_and_compactions_limits_a_node() {
+        for table_us in [[12.0, 5.0], [5.0, 12.0]] {
+            let costs = Costs {
+                is_replicated: true,
+                table_us: Some(table_us),
+                ..costs()
+            };
+            let range = [AS_PUBLISHED, HEADROOM, WITH_ERRORS].map(|it| nodes(FLEET, &costs, it));
+            assert_eq!(range, [13, 22, 75].map(Some));
         }
     }
 }

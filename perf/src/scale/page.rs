@@ -4,7 +4,9 @@ use loadgen_report::document::{Document, Table};
 use loadgen_report::units::Unit::{Bytes, BytesPerSecond, Count, Microseconds, PerSecond, Share};
 
 use super::measured::Measured;
-use super::model::{AS_PUBLISHED, Costs, Fleet, HEADROOM, NODES_MAX, Projection, RESOURCES};
+use super::model::{
+    AS_PUBLISHED, Costs, Fleet, HEADROOM, NODES_MAX, Projection, RESOURCES, Resource, WITH_ERRORS,
+};
 use super::series::{Series, shard_time};
 use crate::machine::Machine;
 
@@ -35,16 +37,16 @@ pub(super) fn write(fleet: Fleet, measured: &Measured, machine: &Machine) -> Str
             "Columns are missing, because a measurement failed: {failure}"
         ));
     }
+    let all = [&measured.pairs[..], &measured.fleet].concat();
+    page.heading("Nodes");
+    page.table(nodes(fleet, &all));
     page.heading("EMQ's workload");
     page.table(pairs(fleet, &measured.pairs));
     page.heading("A replicated fleet");
     page.table(replicated(fleet, measured));
     page.heading("Measured unit costs");
     page.paragraph(machine.summary());
-    page.table(unit_costs(
-        fleet,
-        &[&measured.pairs[..], &measured.fleet].concat(),
-    ));
+    page.table(unit_costs(fleet, &all));
     page.table(samples(&measured.series));
     page.markdown()
 }
@@ -62,15 +64,6 @@ impl<'a> Columns<'a> {
     /// Begins with the rows that both workloads have.
     fn projected(fleet: Fleet, costs: &'a [Costs]) -> Self {
         let mut columns = Self::new("Projected", fleet, costs);
-        columns.row("Nodes, with headroom", |it| {
-            count(it.nodes(&RESOURCES, HEADROOM))
-        });
-        let names = ["memory", "the shards", "the busiest other thread"];
-        for (resource, name) in RESOURCES.into_iter().zip(names) {
-            columns.row(&format!("Nodes for {name}"), |it| {
-                count(it.nodes(&[resource], HEADROOM))
-            });
-        }
         columns.sized_row("Memory per node", |it, nodes| {
             Bytes.format(it.memory_bytes(nodes))
         });
@@ -105,11 +98,32 @@ fn count(nodes: Option<u32>) -> String {
     nodes.map_or_else(|| format!("over {NODES_MAX}"), |it| it.to_string())
 }
 
+fn nodes(fleet: Fleet, costs: &[Costs]) -> Table {
+    let mut columns = Columns::new("Projected", fleet, costs);
+    columns.row("Nodes", |it| count(it.nodes(&RESOURCES, HEADROOM)));
+    columns.row("Range", |it| {
+        let ends = [AS_PUBLISHED, WITH_ERRORS].map(|limits| count(it.nodes(&RESOURCES, limits)));
+        ends.join(" to ")
+    });
+    let names = [
+        "memory",
+        "the shards",
+        "the busiest other thread",
+        "flushes and compactions",
+    ];
+    for (resource, name) in RESOURCES.into_iter().zip(names) {
+        columns.row(&format!("Nodes for {name}"), |it| {
+            if resource == Resource::Compaction && it.costs.table_us.is_none() {
+                return "-".to_owned();
+            }
+            count(it.nodes(&[resource], HEADROOM))
+        });
+    }
+    columns.table
+}
+
 fn pairs(fleet: Fleet, costs: &[Costs]) -> Table {
     let mut columns = Columns::projected(fleet, costs);
-    columns.row("Nodes, as full as in EMQ's test", |it| {
-        count(it.nodes(&RESOURCES, AS_PUBLISHED))
-    });
     columns.row(&format!("Memory on each of {REPLICANTS} nodes"), |it| {
         Bytes.format(it.memory_bytes(REPLICANTS))
     });
@@ -156,6 +170,14 @@ fn unit_costs(fleet: Fleet, costs: &[Costs]) -> Table {
             None => "-".to_owned(),
         }
     });
+    for (at, label) in ["Flushes per message", "Compactions per message"]
+        .into_iter()
+        .enumerate()
+    {
+        columns.row(label, |it| {
+            Microseconds.format_option(it.costs.table_us.map(|times| times[at]))
+        });
+    }
     columns.row("Session, with all copies", |it| {
         Bytes.format(it.costs.session_bytes)
     });
