@@ -39,12 +39,10 @@ def test_devices_outlive_a_lost_node_and_an_incomplete_removal_is_repeated(start
         client.publish(f"d/{name}", b"on", qos=1, retain=True)
         if name.startswith("b"):
             client.disconnect()
-    # PUBACK waits for two copies of a retained message, so the third node may not have it yet.
-    for node in nodes:
-        until(lambda node=node: len(column(node, "/mqtt/retainer/messages", "topic")) == 20, "they are replicated")
     watcher = connect(nodes[1], "watcher", props={}, user="watcher", password=password.encode())
     watcher.subscribe(("d/+", 0))
     assert watcher.payloads(20) == [b"on"] * 20
+    until(lambda: len(column(nodes[0], "/mqtt/retainer/messages", "topic")) == 20, "the messages are replicated")
 
     answer = api(nodes[0], "POST", REMOVE, {"prefix": "a", "retained": "d/${clientid}"})
     assert [answer.get(it) for it in ("devices", "sessions", "connected", "retained_messages")] == [10] * 4, answer

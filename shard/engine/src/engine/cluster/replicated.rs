@@ -451,7 +451,7 @@ impl Engine {
                 state.channels.ping();
             }
             state.readiness.retry();
-            state.copy_requests.retry();
+            state.copy_requests.retry(&mut state.store);
             self.check_isolation(now);
             self.tick_hold(now, out);
             self.resume_unplaced(out);

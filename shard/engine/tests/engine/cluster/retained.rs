@@ -14,6 +14,16 @@ use crate::engine_stored::real_clients::retained as retained_packet;
 
 const ALL: &[FilterRequest<'static>] = &[FilterRequest::new("#", Qos::AtLeastOnce)];
 
+/// How long a retained message waits for a node that does not answer.
+const COPY_WAIT_MAX: Duration = Duration::from_millis(400);
+
+/// A cluster after its initial synchronization, during which subscriptions fetch their messages.
+fn synchronized(shards: &[usize]) -> Nodes {
+    let mut nodes = Nodes::new(shards);
+    nodes.advance(Duration::from_secs(1));
+    nodes
+}
+
 impl Nodes {
     pub(crate) fn publisher(&mut self, node: usize) -> Client {
         let name = format!("p{node}");
@@ -24,6 +34,34 @@ impl Nodes {
     fn retain(&mut self, node: usize, client: Client, topic: &str, payload: &str) {
         self.brokers[node].retain(client, topic, payload);
         self.advance(Duration::from_millis(60));
+    }
+
+    /// Publishes a retained QoS 1 message. Returns whether it is acknowledged before any time has passed.
+    fn is_retained_at_once(&mut self, node: usize, client: Client, topic: &str) -> bool {
+        self.brokers[node].send(client, &retained_packet(topic, "x"));
+        self.settle();
+        self.has_puback(node, client)
+    }
+
+    fn has_puback(&mut self, node: usize, client: Client) -> bool {
+        let answers = self.brokers[node].take(client);
+        answers.iter().any(|it| it.starts_with("Puback"))
+    }
+
+    /// The nodes on which a subscription that follows PUBACK, before any push, does not get the message exactly once.
+    fn missed_after_puback(&mut self, from: usize) -> Vec<usize> {
+        let (publisher, name) = (self.publisher(from), format!("t/{from}"));
+        let all = 0..self.brokers.len();
+        let connect = |node| self.connect_clean(node, &format!("s{from}-{node}")).0;
+        let readers: Vec<Client> = all.clone().map(connect).collect();
+        assert!(self.is_retained_at_once(from, publisher, &name));
+        for (broker, reader) in self.brokers.iter_mut().zip(&readers) {
+            broker.send_subscribe(*reader, &[&name]);
+        }
+        self.advance(Duration::from_secs(1));
+        let wanted = [(name, "x".to_owned())];
+        all.filter(|node| self.brokers[*node].messages(readers[*node]) != wanted)
+            .collect()
     }
 
     /// The retained messages of a node, sorted by topic.
@@ -432,4 +470,67 @@ fn after_a_pause_only_older_connections_wait_and_their_messages_are_not_lost() {
             "{answers:?}"
         );
     }
+}
+
+#[test]
+fn a_subscription_after_puback_gets_the_retained_message_on_every_node() {
+    for shards in [&[1, 1, 1][..], &[1, 2, 3], &[2, 1, 1, 3, 2]] {
+        let mut nodes = synchronized(shards);
+        for from in 0..shards.len() {
+            let missed = nodes.missed_after_puback(from);
+            assert_eq!(missed, [0; 0], "published on {from} of {shards:?}");
+        }
+    }
+}
+
+#[test]
+fn puback_waits_for_a_node_that_answers_later_than_another() {
+    for slow in [1, 2] {
+        let mut nodes = synchronized(&[1, 1, 1]);
+        let publisher = nodes.publisher(0);
+        nodes.brokers[slow].is_store_stalled = true;
+        assert!(!nodes.is_retained_at_once(0, publisher, "t"), "{slow}");
+        nodes.brokers[slow].resume_store();
+        nodes.settle();
+        assert!(nodes.has_puback(0, publisher), "{slow}");
+    }
+}
+
+#[test]
+fn a_hung_node_delays_retained_messages_once_until_it_answers_in_time() {
+    for hung in [1, 2] {
+        let mut nodes = synchronized(&[1, 1, 1]);
+        let publisher = nodes.publisher(0);
+        for _ in 0..2 {
+            nodes.brokers[hung].is_store_stalled = true;
+            assert!(!nodes.is_retained_at_once(0, publisher, "first"));
+            nodes.advance(COPY_WAIT_MAX);
+            assert!(nodes.has_puback(0, publisher), "{hung}");
+            for _ in 0..3 {
+                assert!(nodes.is_retained_at_once(0, publisher, "later"));
+                nodes.advance(COPY_WAIT_MAX);
+                // Late answers do not make the publisher wait for it again.
+                nodes.brokers[hung].resume_store();
+                nodes.settle();
+                nodes.brokers[hung].is_store_stalled = true;
+            }
+            nodes.brokers[hung].resume_store();
+            assert!(nodes.is_retained_at_once(0, publisher, "in time"));
+        }
+    }
+}
+
+#[test]
+fn a_retained_message_is_not_acknowledged_without_a_second_copy() {
+    let mut nodes = synchronized(&[1, 1, 1]);
+    let publisher = nodes.publisher(0);
+    for node in [1, 2] {
+        nodes.brokers[node].is_store_stalled = true;
+    }
+    assert!(!nodes.is_retained_at_once(0, publisher, "t"));
+    nodes.advance(3 * COPY_WAIT_MAX);
+    assert!(!nodes.has_puback(0, publisher));
+    nodes.brokers[2].resume_store();
+    nodes.advance(COPY_WAIT_MAX);
+    assert!(nodes.has_puback(0, publisher));
 }

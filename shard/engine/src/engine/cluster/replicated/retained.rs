@@ -1,12 +1,15 @@
-//! Gets a retained QoS 1 or 2 write onto a second node's disk before its journal batch counts as durable.
+//! Copies a retained QoS 1 or 2 write to the other live nodes before its journal batch counts as durable.
+//!
+//! One copy makes it durable. The others let a subscription that follows the acknowledgement find it on any node, and are
+//! awaited only from nodes that answer in time.
 //!
 //! A request is [`Rpc::Replicas`] on a channel, and its answer [`Rpc::BarrierAck`] with the same number.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use cluster_link::link;
 use cluster_link::link::{BarrierAck, Rpc};
+use cluster_link::{NodeId, link};
 use shard_replication::{
     Channels, Endpoint, LocalBatch, MalformedFrame, Member, PartitionId, PartitionMap,
     ReplicatedStore, Service,
@@ -29,27 +32,68 @@ impl CopyNumber {
     }
 }
 
-/// This shard's writes without a second copy. Bounded by the journal, whose batches they hold.
+/// A write whose batch is held.
+#[derive(Debug)]
+struct Request {
+    batch: Sequence,
+    message: Arc<Message>,
+    /// Whether another node has it on disk.
+    is_copied: bool,
+    /// The nodes whose answer it waits for, or whose channel has no room for it. None of them is lagging.
+    awaited: Vec<NodeId>,
+}
+
+impl Request {
+    const fn is_complete(&self) -> bool {
+        self.is_copied && self.awaited.is_empty()
+    }
+}
+
+/// This shard's writes that wait for copies. Bounded by the journal, whose batches they hold.
 #[derive(Debug, Default)]
 pub(super) struct CopyRequests {
-    by_number: BTreeMap<CopyNumber, (Sequence, Arc<Message>)>,
+    by_number: BTreeMap<CopyNumber, Request>,
     last: CopyNumber,
-    /// The requests from this one on have not been sent to the current node.
+    /// The requests from this one on are still to be sent.
     unsent: CopyNumber,
     /// The oldest request at the last retry.
     oldest: Option<CopyNumber>,
-    /// Selects the current node.
-    attempt: usize,
+    /// The newest request at the last retry. Those up to it are overdue at the next.
+    newest: CopyNumber,
+    /// Live nodes that have let a request become overdue. They get requests, but are not awaited.
+    lagging: BTreeSet<NodeId>,
 }
 
 impl CopyRequests {
-    /// Starts over with the next node if the oldest request has lasted since the previous call. Late answers still count.
-    pub(super) fn retry(&mut self) {
+    /// Stops waiting for the nodes that delay a request since the previous call, and sends the requests again if the oldest
+    /// has no copy by now. Late answers still count.
+    pub(super) fn retry(&mut self, store: &mut ReplicatedStore) {
+        let overdue = self.by_number.range(..=self.newest);
+        self.lagging.extend(overdue.flat_map(|(_, it)| &it.awaited));
+        self.by_number.retain(|_, request| {
+            request.awaited.retain(|it| !self.lagging.contains(it));
+            !request.is_complete()
+        });
         let oldest = self.by_number.keys().next().copied();
         if oldest.is_some() && oldest == self.oldest {
-            (self.unsent, self.attempt) = (CopyNumber::default(), self.attempt + 1);
+            self.unsent = CopyNumber::default();
         }
-        self.oldest = oldest;
+        (self.oldest, self.newest) = (oldest, self.last);
+        store.hold(self.first_batch());
+    }
+
+    /// Records a node's answer. One that comes before the next retry ends the node's lag.
+    fn confirm(&mut self, from: NodeId, number: CopyNumber) {
+        if number > self.newest {
+            self.lagging.remove(&from);
+        }
+        if let Some(request) = self.by_number.get_mut(&number) {
+            request.is_copied = true;
+            request.awaited.retain(|it| *it != from);
+            if request.is_complete() {
+                self.by_number.remove(&number);
+            }
+        }
     }
 
     /// Sends the latest write of each topic, as far as the channels have room.
@@ -61,36 +105,47 @@ impl CopyRequests {
         now: Instant,
         channels: &mut Channels,
     ) {
-        if !self.by_number.is_empty() && map.is_live(own) && map.is_unreplicated() {
+        if self.by_number.is_empty() {
+            return;
+        }
+        if map.is_live(own) && map.is_unreplicated() {
             self.by_number.clear();
         }
-        while let Some((&number, (_, message))) = self.by_number.range(self.unsent..).next() {
+        self.lagging.retain(|it| map.live_node(*it).is_some());
+        while let Some((&number, request)) = self.by_number.range_mut(self.unsent..).next() {
             // A write that has been superseded and dropped needs no copy.
-            let Some((slice, replica)) = replicas.export(message.topic(), now) else {
+            let Some((slice, replica)) = replicas.export(request.message.topic(), now) else {
                 self.by_number.remove(&number);
                 continue;
             };
             // Slices are assigned to shards like partitions.
             let nodes = map.live_nodes().filter(|it| it.member.node != own.node);
-            let owners: Vec<_> = nodes
+            let (owners, full): (Vec<_>, Vec<_>) = nodes
                 .filter_map(|it| channels.route(it.member, PartitionId(slice)))
-                .collect();
-            let to = owners.get(self.attempt % owners.len().max(1));
-            let Some(&to) = to.filter(|it| channels.has_room(**it)) else {
-                return;
+                .partition(|it| channels.has_room(*it));
+            let awaited = |shards: &[Endpoint]| {
+                let nodes = shards.iter().map(|it| it.node);
+                nodes.filter(|it| !self.lagging.contains(it)).collect()
             };
-            let request = Rpc::Replicas(link::Replicas {
+            request.awaited = awaited(&full);
+            if owners.is_empty() || !request.awaited.is_empty() {
+                return;
+            }
+            request.awaited = awaited(&owners);
+            let rpc = Rpc::Replicas(link::Replicas {
                 number: number.0,
                 replicas: vec![replica],
                 after: None,
             });
-            channels.send(to, Service::Retained, |frame| request.write(frame));
+            for to in owners {
+                channels.send(to, Service::Retained, |frame| rpc.write(frame));
+            }
             self.unsent = number.next();
         }
     }
 
     fn first_batch(&self) -> Option<Sequence> {
-        self.by_number.values().next().map(|(batch, _)| *batch)
+        self.by_number.values().next().map(|it| it.batch)
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -157,7 +212,7 @@ impl CopyAnswers {
 }
 
 impl Cluster {
-    /// Requests a second copy of a retained message that has just been written, if it needs one.
+    /// Requests copies of a retained message that has just been written, unless it has QoS 0.
     #[inline]
     pub(in crate::engine::cluster) fn copy_retained(
         &mut self,
@@ -169,9 +224,13 @@ impl Cluster {
         {
             let requests = &mut state.copy_requests;
             requests.last = requests.last.next();
-            requests
-                .by_number
-                .insert(requests.last, (journal.written(), Arc::clone(message)));
+            let request = Request {
+                batch: journal.written(),
+                message: Arc::clone(message),
+                is_copied: false,
+                awaited: Vec::new(),
+            };
+            requests.by_number.insert(requests.last, request);
         }
     }
 
@@ -186,10 +245,8 @@ impl Cluster {
         let state = self.replication();
         match Rpc::read(frame) {
             Ok(Some(Rpc::BarrierAck(answer))) => {
-                state
-                    .copy_requests
-                    .by_number
-                    .remove(&CopyNumber(answer.number));
+                let number = CopyNumber(answer.number);
+                state.copy_requests.confirm(from.node, number);
                 state.store.hold(state.copy_requests.first_batch());
             }
             Ok(Some(Rpc::Replicas(request))) => {
