@@ -12,7 +12,9 @@ use wire_mqtt::{
 };
 
 use super::oracle::{Outcome, WillOracle};
-use crate::replicated::context::{CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, label};
+use crate::replicated::context::{
+    CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, label,
+};
 use crate::replicated::machine::ConnectionId;
 use crate::replicated::network::{Loss, MTU};
 use crate::replicated::node::Node;
@@ -30,6 +32,12 @@ const WILL_TOPIC: &str = "$device/will";
 const BARRIER_TOPIC: &str = "$delayed/0/$device/none";
 
 const DISCONNECT: [u8; 2] = [0xE0, 0];
+
+/// How long an abandoned CONNECT can take effect. Its leader may be paused for three failover timeouts, and then park it. One
+/// that runs closes a silent channel sooner.
+const STRAY_CONNECT_LIFE: Duration = FAILOVER_TIMEOUT
+    .saturating_mul(3)
+    .saturating_add(SESSION_WAIT);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
@@ -52,8 +60,8 @@ pub(super) struct Device {
     connection: Option<Connection>,
     /// The wills that are dropped if it is back before the given time.
     deferred: Vec<(usize, Instant)>,
-    /// Its CONNECTs whose node crashed before answering, or gave up on their leader. Each may still be on its way to the leader.
-    stray_connects: usize,
+    /// Until when each CONNECT may reach the leader whose node crashed before answering, or gave up on it. Oldest first.
+    stray_connects: Vec<Instant>,
     /// The number of its last message.
     sent: usize,
     /// When that was sent, until it is delivered or refused.
@@ -155,7 +163,7 @@ impl Device {
             protocol: Client::new(Settings::default()),
             connection: None,
             deferred: Vec::new(),
-            stray_connects: 0,
+            stray_connects: Vec::new(),
             sent: 0,
             awaited: None,
             progress_at: Instant::ZERO,
@@ -184,7 +192,9 @@ impl Device {
         };
         let Some(node) = running(nodes, connection.node) else {
             let is_unanswered = self.protocol.state() != State::Connected;
-            self.stray_connects += usize::from(is_unanswered && connection.unsent.is_empty());
+            if is_unanswered && connection.unsent.is_empty() {
+                self.stray_connects.push(now + STRAY_CONNECT_LIFE);
+            }
             return self.disconnected(&connection, oracle, context);
         };
         connection.observe(map, now);
@@ -383,7 +393,7 @@ impl Device {
                 (connection.is_confirmed, connection.must_confirm) = (!has_failed, has_failed);
             }
             Incoming::TakenOver => connection.is_taken_over = true,
-            Incoming::Unavailable => self.stray_connects += 1,
+            Incoming::Unavailable => self.stray_connects.push(now + STRAY_CONNECT_LIFE),
         }
     }
 
@@ -451,13 +461,16 @@ impl Device {
         let is_at_leader = connection
             .leader
             .is_some_and(|it| it.member == connection.node);
+        // The DISCONNECT of a takeover can be late, so what counts is when the connection was last known to be alive.
+        self.stray_connects
+            .retain(|until| connection.alive_at < *until);
         if self.role == Role::Vanishing && context.has_faults && connection.is_confirmed {
             oracle.set(will, Outcome::Gone, context);
             context.stats.deferred_wills += 1;
             self.act_at = None;
-        } else if connection.is_taken_over && self.stray_connects > 0 {
+        } else if connection.is_taken_over && !self.stray_connects.is_empty() {
             // Its own earlier CONNECT has arrived, which is an ordinary takeover too.
-            self.stray_connects -= 1;
+            self.stray_connects.remove(0);
         } else if is_reported || is_at_leader {
             let grace = Duration::from_millis((context.will_grace_s * 1000 - CLOCK_SKEW_MS).into());
             self.deferred.push((will, connection.alive_at + grace));
