@@ -22,10 +22,10 @@ use std::{fs, io};
 use store_model::{Family, Source, Visit};
 
 pub use self::items::{ImportPhase, VisitItem};
-use crate::KvTable;
 use crate::checkpoint::sync_folder;
 use crate::incident::Incident;
 use crate::swap::clear;
+use crate::{KvTable, decode_map_file};
 
 /// The folder of the sources, in a data directory.
 pub(crate) const IMPORTS: &str = "imports";
@@ -74,6 +74,8 @@ impl ImportSource {
     pub fn open(folder: &Path) -> io::Result<Self> {
         let table = KvTable::open(folder, CACHE_BYTES).map_err(io::Error::other)?;
         let map = table.find(&[MAP_KEY]).map_err(io::Error::other)?;
+        // Version 0.5.0 copies the map's file as it is, which after a rollback has a checksum.
+        let map = map.and_then(|it| decode_map_file(&it));
         let incomplete = table.find(&[INCOMPLETE_KEY]).map_err(io::Error::other)?;
         let mut logs = BTreeMap::new();
         let walked = table.walk(&[LOG_KEY], &mut |key, value| {

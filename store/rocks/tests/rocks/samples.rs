@@ -1,7 +1,7 @@
 //! Sample stores of every format, as left by a killed process, all of which must stay readable.
 //!
 //! When raising the format, write its sample with `SKEIN_WRITE_SAMPLE=1 cargo test -p store-rocks samples`. Keep the
-//! earlier samples unchanged.
+//! earlier samples unchanged. Beside them are samples of an import source, and of the files that record damage.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -9,10 +9,13 @@ use std::path::{Path, PathBuf};
 
 use store_memory::Image;
 use store_model::{
-    Answer, EntryPlace, FORMAT, Family, Number, Operation, Read, StreamRecord, StreamUpdate,
-    StreamWrite, UnixMillis,
+    Answer, EntryPlace, FORMAT, Family, ImportItem, Number, Operation, Read, StreamRecord,
+    StreamUpdate, StreamWrite, UnixMillis,
 };
-use store_rocks::{Database, Existing, Settings, check, import};
+use store_rocks::{
+    Database, Existing, ImportPhase, ImportSource, KvTable, Settings, check, damage_reports, import,
+};
+use tempfile::TempDir;
 use wire_message::Seed;
 
 use crate::buffers::append;
@@ -20,7 +23,7 @@ use crate::operations::{enqueue, message, put_session};
 use crate::replication::{
     entry, put_outbox, put_sequence, replicate, session, trim_log, write_log,
 };
-use crate::rig::{OPTIONS, ask, image, numbers, queue, start, stored, write};
+use crate::rig::{OPTIONS, ask, image, numbers, open, queue, start, stored, write};
 
 /// A folder for each format, named by its number.
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats");
@@ -38,6 +41,9 @@ const LEFT_OUT: [&str; 3] = ["LOCK", "LOG", "OPTIONS-"];
 
 /// The replicated sessions in the samples from format 3 on.
 const REPLICATED: [u64; 2] = [session(3, 1), session(3, 2)];
+
+/// The encoded ID in the sample of `partition-map-id`.
+const MAP: &[u8] = br#"{"created_ms":17,"random":42}"#;
 
 fn sample(format: u32) -> PathBuf {
     Path::new(SAMPLES).join(format.to_string())
@@ -194,4 +200,105 @@ fn stores_of_all_formats_open_with_all_records() {
         let found = check(folder.path(), OPTIONS).expect("it can be opened");
         assert!(found.is_sound(), "format {format}: {found:?}");
     }
+}
+
+fn named(name: &str) -> PathBuf {
+    Path::new(SAMPLES).join(name)
+}
+
+/// A data directory with the sample source, and the folder of that.
+fn with_sample_source() -> (TempDir, PathBuf) {
+    let data_dir = crate::file_locks::tempdir().expect("the disk is writable");
+    let folder = data_dir.path().join("imports/0123456789abcdef");
+    copy(&named("incomplete-source"), &folder);
+    (data_dir, folder)
+}
+
+fn items(folder: &Path) -> Vec<ImportItem> {
+    let (source, mut items) = (
+        ImportSource::open(folder).expect("it is intact"),
+        Vec::new(),
+    );
+    for phase in [ImportPhase::Sessions, ImportPhase::Messages] {
+        let damaged = source.items(phase, &mut |_, item| {
+            items.push(item);
+            Ok(())
+        });
+        assert_eq!(damaged.expect("it can be read"), 0);
+    }
+    assert!(!items.is_empty());
+    items
+}
+
+/// Sets aside the sample of format 3, marked with `lost_data`. Returns the source with the partitions.
+fn set_aside(data_dir: &Path, lost_data: &[u8]) -> PathBuf {
+    let store = data_dir.join("store");
+    copy(&sample(3), &store.join("records"));
+    fs::write(store.join("lost-data"), lost_data).expect("the disk is writable");
+    fs::copy(named("partition-map-id"), data_dir.join("partition-map-id"))
+        .expect("the disk is writable");
+    open(&store).0.set_aside(data_dir).expect("it can be read");
+    let mut folders = ImportSource::list(data_dir).expect("it is a folder");
+    folders.retain(|it| ImportSource::open(it).expect("it is intact").map() == Some(MAP));
+    assert_eq!(folders.len(), 1);
+    folders.remove(0)
+}
+
+#[test]
+fn only_a_lost_data_marker_with_content_makes_the_copy_incomplete() {
+    let sample = fs::read(named("lost-data")).expect("it exists");
+    for (content, is_incomplete) in [(&sample[..], true), (&[], false)] {
+        let data_dir = crate::file_locks::tempdir().expect("the disk is writable");
+        let source = ImportSource::open(&set_aside(data_dir.path(), content));
+        assert_eq!(source.expect("it is intact").is_incomplete(), is_incomplete);
+    }
+}
+
+#[test]
+fn an_incomplete_source_opens_with_the_items_of_a_new_copy() {
+    let fresh = crate::file_locks::tempdir().expect("the disk is writable");
+    let marker = fs::read(named("lost-data")).expect("it exists");
+    let written = set_aside(fresh.path(), &marker);
+    if std::env::var_os("SKEIN_WRITE_SAMPLE").is_some() && !named("incomplete-source").exists() {
+        copy(&written, &named("incomplete-source"));
+    }
+    let (_data_dir, folder) = with_sample_source();
+    let source = ImportSource::open(&folder).expect("it is intact");
+    assert!(source.is_incomplete());
+    assert_eq!((source.map(), source.last_entry(3)), (Some(MAP), (4, 3)));
+    drop(source);
+    assert_eq!(items(&folder), items(&written));
+}
+
+#[test]
+fn a_checksum_that_version_0_5_0_has_copied_into_a_source_is_no_part_of_its_map_id() {
+    let (_data_dir, folder) = with_sample_source();
+    let before = items(&folder);
+    let map_after_storing = |file: &str| {
+        let table = KvTable::open(&folder, 1 << 20).expect("it is intact");
+        let changed = table.change([(&[0xfe][..], Some(file.as_bytes()))]);
+        changed.expect("the disk is writable");
+        drop(table);
+        let source = ImportSource::open(&folder).expect("it is intact");
+        source.map().map(<[u8]>::to_vec)
+    };
+    let file = fs::read_to_string(named("partition-map-id")).expect("it exists");
+    assert_eq!(map_after_storing(&file).as_deref(), Some(MAP));
+    assert_eq!(items(&folder), before, "with the same producer IDs");
+    assert_eq!(map_after_storing(&file.replace(":42", ":43")), None);
+}
+
+#[test]
+fn the_reports_of_incidents_are_found() {
+    let samples = named("incidents");
+    let imported = "a damaged copy of partitions without another in-sync replica was imported";
+    let expected = [
+        (
+            "store/records.damaged",
+            "the store is damaged (cause) and can't be rebuilt: No space left on device",
+        ),
+        ("imports.damaged", imported),
+    ];
+    let expected = expected.map(|(folder, text)| (samples.join(folder), text.to_owned()));
+    assert_eq!(damage_reports(&samples), expected);
 }
