@@ -341,6 +341,21 @@ mod tests {
     }
 
     #[test]
+    fn the_sample_of_the_copy_restores_a_damaged_identity() {
+        let folder = tempfile::tempdir().unwrap();
+        let (file, copy) = (folder.path().join("node"), folder.path().join(".node"));
+        let sample = include_str!("../tests/formats/.node");
+        fs::write(&copy, sample).unwrap();
+        fs::write(&file, "nonsense").unwrap();
+        let Identity { node, run } = read_identity(&file).unwrap().unwrap();
+        assert_eq!(node.to_string(), "000102030405060708090a0b0c0d0e0f");
+        assert_eq!(run, 1_799_068_500_000);
+        let next = next_identity(&file).unwrap().run;
+        let expected = sample.replace(&run.to_string(), &next.to_string());
+        assert_eq!(fs::read_to_string(&copy).unwrap(), expected);
+    }
+
+    #[test]
     fn a_node_keeps_its_id_if_either_file_is_damaged() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("node");
