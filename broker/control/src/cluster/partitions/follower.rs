@@ -273,3 +273,26 @@ async fn repeat_until_confirmed(
         sleep(POLL_INTERVAL).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_whose_checksum_is_missing_or_has_a_damaged_name_keeps_its_id_and_is_rewritten() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("partition-map-id");
+        let encoded = r#"{"created_ms":17,"random":42}"#;
+        let id: MapId = serde_json::from_str(encoded).unwrap();
+        let intact = String::from_utf8(encode_map_file(encoded.as_bytes())).unwrap();
+        for content in [encoded.to_owned(), intact.replace("crc32c", "crc33c")] {
+            assert_ne!(content, intact);
+            fs::write(&file, content).unwrap();
+            assert_eq!(load_id(&file).unwrap(), id);
+            assert_eq!(fs::read_to_string(&file).unwrap(), intact);
+        }
+        // This name is no valid JSON.
+        fs::write(&file, intact.replace("crc32c", "crc\"2c")).unwrap();
+        assert_eq!(load_id(&file).unwrap(), MapId::UNKNOWN);
+    }
+}
