@@ -1,7 +1,6 @@
 //! Point-in-time snapshots of partitions, read in chunks.
 //!
 //! Log entries add to reference counts, so they can be replayed only over the exact state at one index.
-//! Reference counts follow bodies, and tombstones come last, so the receiver's garbage collection never acts on partial data.
 
 use core::ops::{Bound, ControlFlow};
 use std::collections::BTreeMap;

@@ -110,6 +110,7 @@ impl Absence {
 
     /// Until when a message that may date from `earliest` must wait, so that the shard learns first whether it was absent.
     /// A retained one waits longer, because it would get a new timestamp and replace a later value for good.
+    /// It still can if it is read after that wait, or if a rule or the API publishes it only after the pause.
     fn hold_until(&self, earliest: Instant, is_retained: bool, now: Instant) -> Option<Instant> {
         let end = if is_retained {
             self.recovery_end(self.resumed_at)
