@@ -52,6 +52,7 @@ mod consensus;
 mod context;
 mod defect;
 mod devices;
+mod effect;
 mod faults;
 mod inbound;
 mod latency;

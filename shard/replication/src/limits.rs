@@ -40,6 +40,13 @@ pub(crate) const APPEND_BYTES_MAX: usize = 1 << 20;
 /// would make trims frequent and small.
 pub(crate) const IN_SYNC_LOG_BYTES_MAX: u64 = 64 << 20;
 
+/// How long a partition's committed entries wait to be applied together. It must be well above the time for which a leader
+/// holds a removal, and a follower waits to learn of its commit.
+pub(crate) const HELD_FOR: Duration = Duration::from_secs(1);
+
+/// Bytes of such entries in a shard. Full: the partition that has waited longest is applied.
+pub(crate) const HELD_BYTES_MAX: usize = 8 << 20;
+
 /// Entries in a segment, the unit in which a log is trimmed. Full: a new segment begins.
 pub(crate) const SEGMENT_ENTRIES_MAX: u64 = 256;
 

@@ -7,6 +7,7 @@ mod commits;
 mod compaction;
 mod discard;
 mod disk;
+mod held;
 mod local;
 mod pending;
 mod recovery;
@@ -332,7 +333,7 @@ impl ReplicatedStore {
     pub fn handle_timeout(&mut self, now: Instant, channels: &mut Channels) {
         self.snapshots.expire(&self.slots, now, &mut self.disk);
         self.visit_active(now, channels);
-        self.disk.submit_deferred();
+        self.disk.handle_timeout(now);
         if self.unread == 0 || self.map.is_some() {
             self.pooled.clear();
         }
@@ -430,7 +431,8 @@ impl ReplicatedStore {
                         "each entry is applied once, in order"
                     );
                     for _ in 0..indexes.end - indexes.start {
-                        self.disk.write_later(slot.tail.apply());
+                        let entry = slot.tail.apply();
+                        self.disk.apply(id, slot.tail.applied(), &entry);
                     }
                 }
                 Output::Propose(command) => self.proposals.push(command),

@@ -1,5 +1,7 @@
 //! Read requests from shards, and events from the store.
 
+use core::ops::Range;
+
 use crate::chunk::{DelayedChunk, GroupEntries, QueueChunk, RetainedChunk, SessionsChunk};
 use crate::chunk::{StoredFlight, StoredReceipt};
 use crate::{
@@ -116,6 +118,38 @@ pub enum Read {
     },
     /// A range of a stream.
     Stream(Box<StreamRead>),
+}
+
+impl Read {
+    /// A range that includes every partition whose records or log the answer depends on.
+    #[must_use]
+    pub fn partitions(&self) -> Range<u16> {
+        let one = |partition: u16| partition..partition.saturating_add(1);
+        let of = |number: Number| number.partition().map_or(0..0, one);
+        match self {
+            Self::CloseSnapshot { .. } | Self::Delayed { .. } | Self::Retained { .. } => 0..0,
+            Self::Log { partition, .. }
+            | Self::LogState { partition }
+            | Self::Outbox { partition, .. }
+            | Self::Sequences { partition, .. }
+            | Self::Snapshot { partition, .. } => one(*partition),
+            Self::Flights { session } | Self::Measure { session } | Self::Queue { session, .. } => {
+                of(*session)
+            }
+            Self::Oldest { after, .. } => of(after.session),
+            Self::Receipts { origin } => of(*origin),
+            Self::Stream(read) => of(read.stream),
+            Self::Entries { places } => {
+                let all = || places.iter().filter_map(|it| it.session.partition());
+                all().min().unwrap_or(0)..all().max().map_or(0, |last| last + 1)
+            }
+            Self::Sessions { after, until } => {
+                let last = until.and_then(|it| Number(it.0.saturating_sub(1)).partition());
+                let first = after.and_then(Number::partition).unwrap_or(0);
+                first..last.map_or(u16::MAX, |last| last + 1)
+            }
+        }
+    }
 }
 
 /// A notification from the store to a shard.

@@ -69,7 +69,7 @@ pub use key::{
     BodyKey, DelayedKey, EntryKey, FlightKey, KeyError, MetaKey, ProducerKey, QuarantineKey,
     ReceiptKey, RetainedKey, SessionKey, SessionPart,
 };
-pub use log::{LogEncoder, LogEntry, LogKey, LogState, WriteLog};
+pub use log::{LogEncoder, LogEntry, LogKey, LogState, NetEffect, WriteLog};
 pub use number::{Number, Numbers};
 pub use operation::{
     Batch, Enqueue, EntryPlace, Operation, Origin, PutSequence, PutSession, PutSubscription,

@@ -1,11 +1,13 @@
 //! The replication logs of partitions.
 
 mod encoder;
+mod net_effect;
 pub(crate) mod writes;
 
 use bytes::Bytes;
 
 pub use self::encoder::LogEncoder;
+pub use self::net_effect::NetEffect;
 use self::writes::{Change, Writes};
 use crate::record::{begin, finish, open};
 use crate::{Family, KeyError, Number, PooledBody, RecordError, SessionKey, SessionPart, Source};

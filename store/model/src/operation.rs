@@ -41,14 +41,14 @@ pub enum Operation {
     Append(Box<Append>),
     /// Add an entry to an action's buffer at a position, which names its partition.
     AppendAt(Number, Box<Append>),
-    /// Apply a committed log entry, atomically with the applied index. Entries must be applied in order and only
+    /// Apply committed log entries, atomically with the applied index. Entries must be applied in order and only
     /// once, because they change reference counts.
     ApplyLog {
         /// The partition.
         partition: u16,
-        /// The entry's index.
+        /// The last entry's index.
         index: u64,
-        /// The entry's data, which must be [valid](crate::LogEntry::next_number).
+        /// One entry's data, or the [`NetEffect`](crate::NetEffect) of several, which must be [valid](crate::LogEntry::next_number).
         data: Bytes,
     },
     /// Delete a partition's records and log, and mark it as incomplete until [`Self::FinishSnapshot`].

@@ -12,6 +12,7 @@ use store_model::{
 
 use super::action::outputs_in;
 use super::context::{PARTITIONS, label};
+use super::effect::Effect;
 use crate::violation::{Checked, Violation, ensure};
 
 /// The payload of a message, which can be recognized inside a log entry.
@@ -38,13 +39,13 @@ struct SyncedLog {
 }
 
 impl SyncedLog {
-    /// Whether an entry is the next to apply. Empty ones may be skipped.
+    /// Whether `data` has the effect of the unapplied entries through `index`.
     fn is_next(&self, index: u64, data: &[u8]) -> bool {
-        let rest = self.entries.get(self.applied..length(index));
-        rest.and_then(<[LogEntry]>::split_last)
-            .is_some_and(|(last, skipped)| {
-                *last.data == *data && skipped.iter().all(|it| it.data.is_empty())
-            })
+        let entries = self.entries.get(self.applied..length(index));
+        entries.is_some_and(|entries| {
+            let all = Effect::of(entries.iter().map(|it| &*it.data));
+            !entries.is_empty() && Effect::of([data]).is_net_of(&all)
+        })
     }
 }
 

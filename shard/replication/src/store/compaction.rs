@@ -36,13 +36,7 @@ impl Slot {
         let after = self.replica.trimmed().index;
         if let Some(through) = self.tail.trim(after, snapshots.trim_limit(id)) {
             self.replica.trim(through);
-            let trim = Operation::TrimLog {
-                partition: id.0,
-                after: after.0,
-                through: through.0,
-                epoch: self.replica.trimmed().epoch.0,
-            };
-            disk.write_later(trim);
+            disk.trim(id, after, self.replica.trimmed());
         }
     }
 }

@@ -1,9 +1,17 @@
 //! The queue of requests to the local store, which keeps within the limits of the store's ring.
+//!
+//! Every read of a shard passes through it, and so sees the committed entries that it holds.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use store_model::limits::{BATCH_OPERATIONS_MAX, PENDING_READS_MAX, REQUESTS_MAX};
-use store_model::{Batch, Operation, Read, RequestId, Sequence};
+use store_model::{Batch, LogEntry, Operation, Read, RequestId, Sequence};
+use wire_message::Instant;
+
+use super::held::HeldEntries;
+use crate::log::LogId;
+use crate::log_index::LogIndex;
+use crate::map::PartitionId;
 
 /// The number of a batch of the local store, unrelated to the [`Sequence`] of the journal's batches. The default precedes
 /// the first, and so is always durable.
@@ -23,10 +31,9 @@ pub enum StoreRequest {
 #[derive(Debug)]
 pub(super) struct Disk<T> {
     unsubmitted: VecDeque<Batch>,
-    /// Whether [`Self::write_later`] defers.
-    defers: bool,
-    /// Whether `unsubmitted` is one batch that nothing waits for.
-    is_deferred: bool,
+    held: HeldEntries,
+    /// Whether entries stay in `held` beyond the call that adds them.
+    is_holding: bool,
     last: LocalBatch,
     durable: LocalBatch,
     /// The last batch that was submitted to be synced at once.
@@ -38,11 +45,11 @@ pub(super) struct Disk<T> {
 }
 
 impl<T> Disk<T> {
-    pub(super) const fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             unsubmitted: VecDeque::new(),
-            defers: false,
-            is_deferred: false,
+            held: HeldEntries::default(),
+            is_holding: false,
             last: LocalBatch(0),
             durable: LocalBatch(0),
             urgent: LocalBatch(0),
@@ -58,12 +65,18 @@ impl<T> Disk<T> {
         mut operations: impl ExactSizeIterator<Item = Operation>,
         urgent: bool,
     ) -> LocalBatch {
-        self.submit_deferred();
         // An atomic section of the journal can make a batch larger than the local store takes.
         while operations.len() > BATCH_OPERATIONS_MAX {
             let part: Vec<_> = operations.by_ref().take(BATCH_OPERATIONS_MAX).collect();
             self.write(part.into_iter(), false);
         }
+        let operations = operations.inspect(|operation| {
+            if let Operation::BeginSnapshot { partition }
+            | Operation::ClearPartition { partition } = operation
+            {
+                self.held.discard(PartitionId(*partition));
+            }
+        });
         match self.unsubmitted.back_mut() {
             Some(open) if open.operations.len() + operations.len() <= BATCH_OPERATIONS_MAX => {
                 open.operations.extend(operations);
@@ -81,24 +94,50 @@ impl<T> Disk<T> {
         self.last
     }
 
-    /// Queues a write that may wait for the next other request, or for [`Self::submit_deferred`].
-    pub(super) fn write_later(&mut self, operation: Operation) {
-        let can_wait = self.defers && self.is_idle();
-        self.write(core::iter::once(operation), false);
-        self.is_deferred = can_wait && self.unsubmitted.len() == 1;
+    /// Applies a partition's next committed entry, at the latest before the next read of that partition.
+    pub(super) fn apply(&mut self, id: PartitionId, index: LogIndex, entry: &LogEntry) {
+        if self.held.push(id, index, entry) || !self.is_holding {
+            self.release(id);
+        }
+        self.release_due();
     }
 
-    pub(super) const fn enable_deferring(&mut self) {
-        self.defers = true;
+    /// Deletes the entries after `after`, once those up to `through` are applied.
+    pub(super) fn trim(&mut self, id: PartitionId, after: LogIndex, through: LogId) {
+        self.held.push_trim(id, after, through);
+        if !self.is_holding {
+            self.release(id);
+        }
     }
 
-    pub(super) const fn submit_deferred(&mut self) {
-        self.is_deferred = false;
+    pub(super) const fn enable_holding(&mut self) {
+        self.is_holding = true;
     }
 
-    /// Queues a read that sees all writes so far.
+    /// Applies the entries that have been held long enough.
+    pub(super) fn handle_timeout(&mut self, now: Instant) {
+        self.held.set_time(now);
+        self.release_due();
+    }
+
+    fn release_due(&mut self) {
+        while let Some(id) = self.held.next_due() {
+            self.release(id);
+        }
+    }
+
+    fn release(&mut self, id: PartitionId) {
+        let operations = self.held.release(id);
+        self.write(operations.into_iter(), false);
+    }
+
+    /// Queues a read that sees all writes and committed entries so far.
     pub(super) fn read(&mut self, purpose: T, read: Read) {
-        self.submit_deferred();
+        let mut partitions = read.partitions();
+        while let Some(id) = self.held.first_in(partitions.clone()) {
+            self.release(id);
+            partitions.start = id.0 + 1;
+        }
         self.reads.push_back((self.last, purpose, read));
     }
 
@@ -131,9 +170,6 @@ impl<T> Disk<T> {
     }
 
     pub(super) fn next_request(&mut self) -> Option<StoreRequest> {
-        if self.is_deferred {
-            return None;
-        }
         let submitted = LocalBatch(self.last.0 - self.unsubmitted.len() as u64);
         let (pending, window) = (
             submitted.0 - self.durable.0,
@@ -156,41 +192,9 @@ impl<T> Disk<T> {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.is_deferred || self.unsubmitted.is_empty() && self.reads.is_empty()
+        self.unsubmitted.is_empty() && self.reads.is_empty()
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const OPERATION: Operation = Operation::ClearPartition { partition: 0 };
-
-    #[test]
-    fn a_deferred_write_goes_with_the_next_request_or_a_full_batch() {
-        let triggers: [fn(&mut Disk<()>); 4] = [
-            Disk::submit_deferred,
-            |disk| _ = disk.write(core::iter::empty(), true),
-            |disk| {
-                disk.read(
-                    (),
-                    Read::Log {
-                        partition: 0,
-                        first: 1,
-                        end: 2,
-                    },
-                );
-            },
-            |disk| (0..BATCH_OPERATIONS_MAX).for_each(|_| disk.write_later(OPERATION)),
-        ];
-        for trigger in triggers {
-            let mut disk = Disk::new();
-            disk.enable_deferring();
-            disk.write_later(OPERATION);
-            assert!(disk.next_request().is_none() && disk.is_idle());
-            trigger(&mut disk);
-            disk.write_later(OPERATION);
-            assert!(matches!(disk.next_request(), Some(StoreRequest::Write(_))));
-        }
-    }
-}
+mod tests;

@@ -3,9 +3,9 @@
 use super::ReplicatedStore;
 
 impl ReplicatedStore {
-    /// From now on, applying and trimming entries waits for the next request to the local store, or the next timeout.
+    /// From now on, committed entries are held, and only their net effect is applied.
     pub const fn defer_applying(&mut self) {
-        self.disk.enable_deferring();
+        self.disk.enable_holding();
     }
 
     /// Whether [`Self::flush`] has left an event.

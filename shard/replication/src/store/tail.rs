@@ -90,19 +90,15 @@ impl Tail {
         }))
     }
 
-    /// Returns the operation that applies the next entry.
-    pub(super) fn apply(&mut self) -> Operation {
+    /// Takes the next entry, which counts as applied from here on.
+    pub(super) fn apply(&mut self) -> LogEntry {
         let entry = self
             .entries
             .pop_front()
             .expect("committed entries are in the log");
         self.applied = self.applied + 1;
         self.retention.push(entry.size_bytes() as u64);
-        Operation::ApplyLog {
-            partition: self.partition.0,
-            index: self.applied.0,
-            data: entry.data,
-        }
+        entry
     }
 
     /// Forgets all entries. The log continues after `applied`.

@@ -106,7 +106,17 @@ impl<'a> Writes<'a> {
         Self::parse(data).map_or(Self(&[]), |(_, writes)| writes)
     }
 
-    /// The same, but none unless the first one is to `family`.
+    /// The inverse of [`Self::as_bytes`].
+    pub(super) const fn from_bytes(writes: &'a [u8]) -> Self {
+        Self(writes)
+    }
+
+    /// The remaining writes, as encoded.
+    pub(super) const fn as_bytes(&self) -> &'a [u8] {
+        self.0
+    }
+
+    /// As [`Self::of`], but none unless the first one is to `family`.
     #[inline]
     pub(crate) fn if_first_is_to(family: Family, data: &'a [u8]) -> Self {
         if data.get(NEXT_BYTES + 1) == Some(&family.tag()) {

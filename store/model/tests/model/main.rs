@@ -3,6 +3,7 @@
 mod golden;
 mod keys;
 mod kinds;
+mod net_effect;
 mod records;
 mod replicated;
 mod single_deletes;

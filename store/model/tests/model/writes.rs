@@ -11,7 +11,7 @@ use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, Topic
 
 /// Keys and values.
 #[derive(Debug, Default)]
-struct Records(BTreeMap<(Family, Vec<u8>), Vec<u8>>);
+pub(crate) struct Records(pub(crate) BTreeMap<(Family, Vec<u8>), Vec<u8>>);
 
 impl Sink for Records {
     fn add(&mut self, family: Family, key: &[u8], refcount: Refcount) {
