@@ -128,7 +128,7 @@ impl StoredEntry {
         let enqueue = Enqueue {
             number,
             message: self.message,
-            entries: vec![queued],
+            entries: [queued].into(),
             receipt: None,
         };
         core::iter::once(Operation::Enqueue(Box::new(enqueue))).chain(flight)

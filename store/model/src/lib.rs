@@ -73,7 +73,7 @@ pub use log::{LogEncoder, LogEntry, LogKey, LogState, NetEffect, WriteLog};
 pub use number::{Number, Numbers};
 pub use operation::{
     Batch, Enqueue, EntryPlace, Operation, Origin, PutSequence, PutSession, PutSubscription,
-    PutWill, Queued, Sequence,
+    PutWill, Queued, Recipients, Sequence,
 };
 pub use pool::{BodyDigest, BodyLink, PoolRecord, PooledBody};
 pub use reader::Reader;

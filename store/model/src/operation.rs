@@ -4,6 +4,7 @@ use bytes::Bytes;
 use core::num::NonZeroU64;
 use std::sync::Arc;
 
+use smallvec::SmallVec;
 use wire_message::{ClientId, Message, Qos, TopicName};
 use wire_mqtt::PacketId;
 
@@ -198,10 +199,13 @@ pub struct Enqueue {
     /// The message.
     pub message: Arc<Message>,
     /// The recipients, each session at most once. A second copy for a session needs its own message.
-    pub entries: Vec<Queued>,
+    pub entries: Recipients,
     /// This shard's dedup record, if a persistent session published the message with QoS 2.
     pub receipt: Option<(Origin, Home, Receipt)>,
 }
+
+/// A message's queue entries. Most messages have one, which needs no allocation of its own.
+pub type Recipients = SmallVec<[Queued; 1]>;
 
 /// A message's entry in one session's queue.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -323,7 +323,7 @@ fn enqueue(number: u64, session: Number, message: &Arc<Message>) -> Operation {
     Operation::Enqueue(Box::new(Enqueue {
         number: Number(number),
         message: Arc::clone(message),
-        entries: vec![queued],
+        entries: [queued].into(),
         receipt: None,
     }))
 }

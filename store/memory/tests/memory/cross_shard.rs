@@ -86,7 +86,7 @@ impl Receiver {
         self.filling.push(Operation::Enqueue(Box::new(Enqueue {
             number: self.numbers.take(),
             message: message("a", &entry.packet_id.to_be_bytes()),
-            entries: vec![queued],
+            entries: [queued].into(),
             receipt: Some((origin(entry.packet_id), part, receipt)),
         })));
         self.watermark_map

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::writes::WriteBuffer;
 use crate::limits::UNPOOLED_BYTES_MAX;
-use crate::{BodyDigest, Enqueue, Number, Operation, PooledBody, PutSequence, WallClock, Writer};
+use crate::{BodyDigest, Enqueue, Number, Operation, PooledBody, PutSequence, Recipients, WallClock, Writer};
 
 /// Encodes operations on a partition's leader, so that all replicas store the same bytes.
 ///
@@ -160,7 +160,7 @@ fn spans_partitions(enqueue: &Enqueue) -> bool {
 /// An entry that is alone in its partition is stored inline, although the shard may remove it as shared. That leaves
 /// a negative reference count without a body, which the next sweep deletes.
 fn split(enqueue: &Enqueue) -> impl Iterator<Item = Operation> {
-    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    let mut groups = BTreeMap::<_, Recipients>::new();
     for queued in &enqueue.entries {
         let group = groups.entry(queued.session.partition()).or_default();
         group.push(queued.clone());

@@ -16,6 +16,9 @@ const DELETE: u8 = 1;
 const PUT: u8 = 2;
 const NEXT_BYTES: usize = 8;
 
+/// Enough for an entry with one small message, which would otherwise grow four times.
+const USUAL_BYTES: usize = 512;
+
 /// The data of an entry that is being encoded.
 pub(crate) struct WriteBuffer {
     data: Vec<u8>,
@@ -25,8 +28,10 @@ pub(crate) struct WriteBuffer {
 
 impl WriteBuffer {
     pub(crate) fn new(next: Number) -> Self {
+        let mut data = Vec::with_capacity(USUAL_BYTES);
+        data.extend_from_slice(&next.0.to_be_bytes());
         Self {
-            data: next.0.to_be_bytes().to_vec(),
+            data,
             links: Vec::new(),
         }
     }

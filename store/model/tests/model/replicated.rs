@@ -194,11 +194,11 @@ fn queue_operations() -> Vec<(&'static str, Operation)> {
         ticket: Some(Ticket::new(1, number)),
         ..Receipt::only(TIME)
     };
-    let enqueue = |entries, receipt| {
+    let enqueue = |entries: Vec<_>, receipt| {
         Operation::Enqueue(Box::new(Enqueue {
             number,
             message: message(),
-            entries,
+            entries: entries.into(),
             receipt,
         }))
     };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use shard_session::{Delivery, Record};
 use store_model::{
-    Enqueue, EntryPlace, Flight, FlightStage, Number, Operation, Queued, StoredReceipt,
+    Enqueue, EntryPlace, Flight, FlightStage, Number, Operation, Queued, Recipients, StoredReceipt,
 };
 use wire_message::{Message, TopicRef};
 use wire_mqtt::PacketId;
@@ -23,7 +23,7 @@ pub(crate) struct Writing {
     number: Option<Number>,
     /// Whether queued messages were sent after it got its number, which then does not show the order of sending.
     pub(super) is_overtaken: bool,
-    entries: Vec<Queued>,
+    entries: Recipients,
     /// The offline sessions among the recipients.
     pub(super) waiting: Vec<SessionKey>,
     /// The dedup records of attempts before a crash, which show the sessions that already have the message.
@@ -52,7 +52,6 @@ impl Clients {
         self.store.journal_mut().begin();
         self.writing.is_open = true;
         self.writing.is_shared = receivers > 1;
-        // Usually one, for which `Vec` would over-allocate.
         self.writing.entries.reserve_exact(receivers);
     }
 
@@ -142,7 +141,7 @@ impl Clients {
             let enqueue = Enqueue {
                 number,
                 message: Arc::clone(message),
-                entries: vec![queued],
+                entries: [queued].into(),
                 receipt: None,
             };
             self.counters.messages_persisted += 1;

@@ -177,7 +177,7 @@ fn enqueue(journal: &mut Journal, change: fn(&mut Enqueue)) -> Number {
     let mut enqueue = Enqueue {
         number,
         message: Arc::new(message.to_message()),
-        entries: vec![entry],
+        entries: [entry].into(),
         receipt: None,
     };
     change(&mut enqueue);
