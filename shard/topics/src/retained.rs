@@ -161,7 +161,10 @@ impl Retained {
 
     /// Removes and returns a topic's message.
     pub fn clear(&mut self, topic: TopicRef<'_>) -> Option<Arc<Message>> {
-        let old = self.messages.take(topic.as_str()).map(|old| old.0);
+        let old = self
+            .messages
+            .take(topic.as_str().as_bytes())
+            .map(|old| old.0);
         self.forget_expiry(old.as_ref());
         self.bytes -= old.as_ref().map_or(0, |old| old.cost_bytes());
         old
@@ -171,7 +174,7 @@ impl Retained {
     #[must_use]
     pub fn get(&self, topic: TopicRef<'_>, now: Instant) -> Option<&Arc<Message>> {
         self.messages
-            .get(topic.as_str())
+            .get(topic.as_str().as_bytes())
             .map(|entry| &entry.0)
             .filter(|message| !message.expiry().is_past(now))
     }
@@ -237,12 +240,12 @@ impl Retained {
         let (mut left, mut visits) = (limit, visits_max);
         let is_last = 'seek: loop {
             let start = match &cursor.0 {
-                Position::After(text) => Bound::Excluded(&**text),
-                Position::From(text) => Bound::Included(&**text),
+                Position::After(text) => Bound::Excluded(text.as_bytes()),
+                Position::From(text) => Bound::Included(text.as_bytes()),
                 Position::Start => Bound::Unbounded,
             };
             let mut last = None;
-            for ByTopic(message) in self.messages.range::<str, _>((start, Bound::Unbounded)) {
+            for ByTopic(message) in self.messages.range::<[u8], _>((start, Bound::Unbounded)) {
                 if left == 0 || visits == 0 {
                     break;
                 }
@@ -279,7 +282,7 @@ impl Retained {
             messages_max,
             bytes_max,
         } = self.limits;
-        let old = || self.messages.get(message.topic().as_str());
+        let old = || self.messages.get(message.topic_bytes());
         if self.messages.len() >= messages_max && old().is_none() {
             return Err(RetainedFull::Messages {
                 limit: messages_max,

@@ -114,8 +114,15 @@ impl Message {
     /// Never: a message is made from a checked topic.
     #[must_use]
     pub fn topic(&self) -> TopicRef<'_> {
-        let bytes = &self.body[..self.topic_bytes as usize];
-        trusted(core::str::from_utf8(bytes).expect("a message is made from a checked topic"))
+        let text = core::str::from_utf8(self.topic_bytes());
+        trusted(text.expect("a message is made from a checked topic"))
+    }
+
+    /// The topic as bytes, which sort as its text does. Unlike [`Self::topic`], this does not read them.
+    #[must_use]
+    #[inline]
+    pub fn topic_bytes(&self) -> &[u8] {
+        &self.body[..self.topic_bytes as usize]
     }
 
     /// Encoded properties to forward; see [`MessageRef::properties`].

@@ -133,7 +133,8 @@ impl Retained {
         from: &str,
         end: Option<&str>,
     ) -> impl Iterator<Item = &'a ByTopic> + use<'a> {
-        let end = end.map_or(Bound::Unbounded, Bound::Excluded);
-        self.messages.range::<str, _>((Bound::Included(from), end))
+        let end = end.map_or(Bound::Unbounded, |it| Bound::Excluded(it.as_bytes()));
+        self.messages
+            .range::<[u8], _>((Bound::Included(from.as_bytes()), end))
     }
 }

@@ -10,15 +10,15 @@ use wire_message::Message;
 #[derive(Debug)]
 pub(super) struct ByTopic(pub(super) Arc<Message>);
 
-impl Borrow<str> for ByTopic {
-    fn borrow(&self) -> &str {
-        self.0.topic().as_str()
+impl Borrow<[u8]> for ByTopic {
+    fn borrow(&self) -> &[u8] {
+        self.0.topic_bytes()
     }
 }
 
 impl Ord for ByTopic {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.0.topic().as_str().cmp(other.0.topic().as_str())
+        self.0.topic_bytes().cmp(other.0.topic_bytes())
     }
 }
 

@@ -12,7 +12,7 @@ pub(super) struct Expiring(pub(super) Arc<Message>);
 impl Ord for Expiring {
     fn cmp(&self, other: &Self) -> Ordering {
         let times = self.0.expiry().cmp(&other.0.expiry());
-        times.then_with(|| self.0.topic().cmp(&other.0.topic()))
+        times.then_with(|| self.0.topic_bytes().cmp(other.0.topic_bytes()))
     }
 }
 

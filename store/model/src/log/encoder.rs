@@ -7,7 +7,9 @@ use bytes::Bytes;
 
 use super::writes::WriteBuffer;
 use crate::limits::UNPOOLED_BYTES_MAX;
-use crate::{BodyDigest, Enqueue, Number, Operation, PooledBody, PutSequence, Recipients, WallClock, Writer};
+use crate::{
+    BodyDigest, Enqueue, Number, Operation, PooledBody, PutSequence, Recipients, WallClock, Writer,
+};
 
 /// Encodes operations on a partition's leader, so that all replicas store the same bytes.
 ///
