@@ -12,7 +12,7 @@ use crate::load::Load;
 use crate::process::Running;
 use crate::replication::written::{COMPACTION, FLUSH};
 
-/// Their payloads alone exceed the 64 MB of log that a node keeps while all replicas are in sync.
+/// Their payloads alone exceed the log that a node keeps while all replicas are in sync.
 const FILLING_MESSAGES: u64 = 260_000;
 const FILLING_STEP_S: u32 = 10;
 

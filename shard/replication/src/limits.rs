@@ -36,8 +36,11 @@ pub(crate) const FRAME_BYTES_MAX: usize = 1 << 31;
 /// Bytes of entries in one message; a single entry may be larger. Full: the rest goes into the next.
 pub(crate) const APPEND_BYTES_MAX: usize = 1 << 20;
 
-/// Bytes of applied entries that a node keeps while all replicas are in sync. Full: the oldest are trimmed. Much less
-/// would make trims frequent and small.
+/// Bytes of applied entries that a partition keeps while all its replicas are in sync. Full: the oldest are trimmed, on
+/// a busy node mostly before they leave the memtable.
+pub(crate) const IN_SYNC_PARTITION_BYTES_MAX: u64 = 32 << 10;
+
+/// The same for all partitions of a node. Full: each keeps its share.
 pub(crate) const IN_SYNC_LOG_BYTES_MAX: u64 = 64 << 20;
 
 /// How long a partition's committed entries wait to be applied together. It must be well above the time for which a leader

@@ -2,15 +2,20 @@
 
 use std::collections::VecDeque;
 
-use crate::limits::{IN_SYNC_LOG_BYTES_MAX, SEGMENT_ENTRIES_MAX, TRIM_ENTRIES_MAX};
+use crate::limits::{
+    IN_SYNC_LOG_BYTES_MAX, IN_SYNC_PARTITION_BYTES_MAX, SEGMENT_ENTRIES_MAX, TRIM_ENTRIES_MAX,
+};
 use crate::map::{PartitionId, PartitionMap};
 use crate::settings::ReplicationSettings;
 
 /// The key, checksum and epoch of a stored entry.
 const ENTRY_OVERHEAD_BYTES: u64 = 23;
 
-/// A segment is full at this fraction of the limit.
-const SEGMENTS: u64 = 16;
+/// The size at which a segment of a log with this limit is full. A short log has only two, so that a trim covers enough
+/// entries for one range deletion.
+fn segment_bytes(bytes_max: u64) -> u64 {
+    (bytes_max / 16).max(bytes_max.min(IN_SYNC_PARTITION_BYTES_MAX) / 2)
+}
 
 /// How much applied log a node keeps: the configured size, but at most a quarter of the unused disk budget.
 ///
@@ -37,7 +42,8 @@ impl LogLimit {
         let mut bytes = self.configured_bytes.min(self.room_bytes / 4);
         let partition = map.and_then(|map| map.partition(id));
         if partition.is_some_and(|it| it.replicas.is_subset(&it.isr)) {
-            bytes = bytes.min(IN_SYNC_LOG_BYTES_MAX);
+            let all = IN_SYNC_PARTITION_BYTES_MAX * u64::from(self.partitions);
+            bytes = bytes.min(all).min(IN_SYNC_LOG_BYTES_MAX);
         }
         bytes / u64::from(self.partitions)
     }
@@ -79,7 +85,7 @@ impl Retention {
     /// For a log that has `entries` with `data_bytes` each.
     pub(super) fn new(bytes_max: u64, mut entries: u64, data_bytes: u64) -> Self {
         let each = data_bytes + ENTRY_OVERHEAD_BYTES;
-        let step = (bytes_max / SEGMENTS / each).clamp(1, SEGMENT_ENTRIES_MAX);
+        let step = (segment_bytes(bytes_max) / each).clamp(1, SEGMENT_ENTRIES_MAX);
         let (bytes, mut segments) = (entries * each, VecDeque::new());
         while entries > 0 {
             let count = step.min(entries);
@@ -98,7 +104,7 @@ impl Retention {
         self.bytes += added;
         match self.segments.back_mut() {
             Some((entries, bytes))
-                if *entries < SEGMENT_ENTRIES_MAX && *bytes < self.bytes_max / SEGMENTS =>
+                if *entries < SEGMENT_ENTRIES_MAX && *bytes < segment_bytes(self.bytes_max) =>
             {
                 *entries += 1;
                 *bytes += added;
@@ -162,16 +168,16 @@ mod tests {
             room_bytes: u64::MAX,
             partitions: 4,
         };
-        let mebibytes = |map: Option<&PartitionMap>| limit.of_partition(PartitionId(0), map) >> 20;
+        let kibibytes = |map: Option<&PartitionMap>| limit.of_partition(PartitionId(0), map) >> 10;
         let mut map = PartitionMap::new(4, 3, founders.clone()).unwrap();
-        assert_eq!((mebibytes(None), mebibytes(Some(&map))), (256, 16));
+        assert_eq!((kibibytes(None), kibibytes(Some(&map))), (256 << 10, 32));
         let [mut absent, ..] = founders;
         map.apply(Command::MarkFailed(absent.member)).unwrap();
-        assert_eq!(mebibytes(Some(&map)), 256);
+        assert_eq!(kibibytes(Some(&map)), 256 << 10);
         // It has restarted, and has yet to catch up.
         absent.member.incarnation = Incarnation(2);
         map.apply(Command::Register(absent)).unwrap();
-        assert_eq!(mebibytes(Some(&map)), 256);
+        assert_eq!(kibibytes(Some(&map)), 256 << 10);
     }
 
     #[test]
@@ -179,7 +185,7 @@ mod tests {
         let mut retention = Retention::new(1000, 10, 100 - ENTRY_OVERHEAD_BYTES);
         assert_eq!(retention.trim(u64::MAX), 0);
         retention.push(300 - ENTRY_OVERHEAD_BYTES);
-        assert_eq!([0, 1, 9, 9].map(|most| retention.trim(most)), [0, 1, 2, 0]);
+        assert_eq!([0, 4, 9, 9].map(|most| retention.trim(most)), [0, 0, 5, 0]);
         assert_eq!(
             Retention::new(0, 10_000, 0).trim(u64::MAX),
             TRIM_ENTRIES_MAX
