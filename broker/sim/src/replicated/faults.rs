@@ -4,6 +4,7 @@ use cluster_link::NodeId;
 use wire_message::Instant;
 
 use super::context::{Context, VOTERS_MAX, label, machine_index, successor};
+use super::defect::ReplicatedDefect;
 use super::network::{Role, Segment};
 use super::node::Persisted;
 use super::world::World;
@@ -182,7 +183,14 @@ impl World {
             .flat_map(|(fault, weight)| core::iter::repeat_n(fault, weight));
         let possible = faults
             .filter(|it| self.may_lose_disk || !matches!(it, Fault::Damage | Fault::DiskLoss));
-        let fault = context.rng.pick(&possible.collect::<Vec<_>>());
+        let mut fault = context.rng.pick(&possible.collect::<Vec<_>>());
+        // This defect matters only if the damaged node cannot leave an ISR, because another has left it before.
+        if context.injects(ReplicatedDefect::DamageUnreported)
+            && self.may_lose_disk
+            && !self.consensus.is_fully_replicated()
+        {
+            fault = Fault::Damage;
+        }
         let until = match fault {
             Fault::QuickRestart => context.after(1, 30),
             Fault::PowerLoss | Fault::SlowSockets(_) | Fault::StalledShard => {
