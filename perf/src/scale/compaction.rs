@@ -13,7 +13,7 @@ use crate::process::Running;
 use crate::replication::written::{COMPACTION, FLUSH};
 
 /// Their payloads alone exceed the log that a node keeps while all replicas are in sync.
-const FILLING_MESSAGES: u64 = 260_000;
+const FILLING_MESSAGES: u64 = 50_000;
 const FILLING_STEP_S: u32 = 10;
 
 /// The unit of the times in `/proc/PID/stat`.

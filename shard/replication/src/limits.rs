@@ -37,7 +37,8 @@ pub(crate) const FRAME_BYTES_MAX: usize = 1 << 31;
 pub(crate) const APPEND_BYTES_MAX: usize = 1 << 20;
 
 /// Bytes of applied entries that a partition keeps while all its replicas are in sync. Full: the oldest are trimmed, on
-/// a busy node mostly before they leave the memtable.
+/// a busy node mostly before they leave the memtable. A follower that gets a map late may trim what the replica that this
+/// map excludes lacks. If it then becomes the leader, that replica needs a snapshot.
 pub(crate) const IN_SYNC_PARTITION_BYTES_MAX: u64 = 32 << 10;
 
 /// The same for all partitions of a node. Full: each keeps its share.
@@ -49,6 +50,10 @@ pub(crate) const HELD_FOR: Duration = Duration::from_secs(1);
 
 /// Bytes of such entries in a shard. Full: the partition that has waited longest is applied.
 pub(crate) const HELD_BYTES_MAX: usize = 8 << 20;
+
+/// Bytes of such entries in one partition, and those that one timeout applies, so that neither delays a turn or a sync
+/// for long. Full: the partition is applied at once, and the others wait for the next timeout.
+pub(crate) const RELEASED_BYTES_MAX: usize = 512 << 10;
 
 /// Entries in a segment, the unit in which a log is trimmed. Full: a new segment begins.
 pub(crate) const SEGMENT_ENTRIES_MAX: u64 = 256;

@@ -57,8 +57,8 @@ def test_a_log_grows_only_while_a_replica_is_absent(start, tmp_path, idle):
     client = connect(nodes[0], "offline")
     assert client.subscribe(("data", 1)).codes == [1]
     client.disconnect()
-    # One partition's share of the 64 MB that a node keeps while all replicas are in sync.
-    share = (64 << 20) // 256
+    # What a partition keeps while all replicas are in sync.
+    share = 32 << 10
 
     def publish_four_shares():
         publisher = connect(nodes[0], "publisher")

@@ -17,29 +17,36 @@ enum Outcome {
 
 impl Effect {
     pub(super) fn of<'a>(entries: impl IntoIterator<Item = &'a [u8]>) -> Self {
-        let mut writer = Writer::new(WallClock::default(), Number(0), 0);
         let mut effect = Self::default();
-        for data in entries {
-            let (partition, index, data) = (0, 0, data.to_vec().into());
-            writer.apply(
-                &Operation::ApplyLog {
-                    partition,
-                    index,
-                    data,
-                },
-                &mut effect,
-            );
-        }
+        entries.into_iter().for_each(|data| effect.push(data));
         effect
     }
 
-    /// Whether this is `all`, except for queue entries that are deleted and bodies without a reference. Whether the store
-    /// had those before shows in the deliveries and the check of the store.
-    pub(super) fn is_net_of(&self, all: &Self) -> bool {
-        let may_be_left_out = |(family, key): &(Family, Vec<u8>), outcome: &Outcome| {
-            let is_body = matches!(family, Family::Bodies | Family::Holders);
-            *family == Family::Queue && *outcome == Outcome::Deleted
-                || is_body && all.count(key).is_some_and(|count| count <= 0)
+    pub(super) fn push(&mut self, data: &[u8]) {
+        let (partition, index, data) = (0, 0, data.to_vec().into());
+        let mut writer = Writer::new(WallClock::default(), Number(0), 0);
+        writer.apply(
+            &Operation::ApplyLog {
+                partition,
+                index,
+                data,
+            },
+            self,
+        );
+    }
+
+    /// Whether this is `all`, except for deleted queue entries and unreferenced bodies that no `earlier` entry has written.
+    pub(super) fn is_net_of(&self, all: &Self, earlier: &Self) -> bool {
+        let may_be_left_out = |record: &(Family, Vec<u8>), outcome: &Outcome| {
+            let (family, key) = record;
+            let body = [Family::Bodies, Family::Holders];
+            let is_gone = *family == Family::Queue && *outcome == Outcome::Deleted
+                || body.contains(family)
+                    && all.count(key).is_some_and(|count| count <= 0)
+                    && body
+                        .iter()
+                        .all(|it| !self.0.contains_key(&(*it, key.clone())));
+            is_gone && !earlier.0.contains_key(record)
         };
         self.0.keys().all(|key| all.0.contains_key(key))
             && all.0.iter().all(|(key, outcome)| {

@@ -33,6 +33,8 @@ struct SyncedLog {
     /// From index 1, including those that are trimmed or covered by a snapshot.
     entries: Vec<LogEntry>,
     applied: usize,
+    /// Of the applied entries.
+    effect: Effect,
     trimmed: u64,
     /// Whether the disk holds part of a snapshot.
     is_incomplete: bool,
@@ -44,7 +46,12 @@ impl SyncedLog {
         let entries = self.entries.get(self.applied..length(index));
         entries.is_some_and(|entries| {
             let all = Effect::of(entries.iter().map(|it| &*it.data));
-            !entries.is_empty() && Effect::of([data]).is_net_of(&all)
+            let next = entries
+                .iter()
+                .map(|it| LogEntry::next_number(&it.data))
+                .max();
+            next.is_some_and(|next| LogEntry::next_number(data) >= next)
+                && Effect::of([data]).is_net_of(&all, &self.effect)
         })
     }
 }
@@ -209,6 +216,7 @@ impl Logs {
                     log.applied + 1
                 )
             })?;
+            log.effect.push(&entry.data);
             log.applied += 1;
         }
         Ok(())

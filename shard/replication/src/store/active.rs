@@ -53,8 +53,8 @@ impl ReplicatedStore {
 
     /// Whether [`Self::handle_timeout`] has a partition to visit.
     #[must_use]
-    pub const fn has_active_partitions(&self) -> bool {
-        !self.active.ids.is_empty()
+    pub fn has_active_partitions(&self) -> bool {
+        !self.active.ids.is_empty() || self.disk.has_due_entries()
     }
 
     /// Runs the timers of the active partitions, and trims or deletes their logs.

@@ -2,6 +2,7 @@
 //!
 //! Every read of a shard passes through it, and so sees the committed entries that it holds.
 
+use core::ops::Range;
 use std::collections::{BTreeMap, VecDeque};
 
 use store_model::limits::{BATCH_OPERATIONS_MAX, PENDING_READS_MAX, REQUESTS_MAX};
@@ -9,6 +10,7 @@ use store_model::{Batch, LogEntry, Operation, Read, RequestId, Sequence};
 use wire_message::Instant;
 
 use super::held::HeldEntries;
+use crate::limits::RELEASED_BYTES_MAX;
 use crate::log::LogId;
 use crate::log_index::LogIndex;
 use crate::map::PartitionId;
@@ -99,7 +101,9 @@ impl<T> Disk<T> {
         if self.held.push(id, index, entry) || !self.is_holding {
             self.release(id);
         }
-        self.release_due();
+        while let Some(id) = self.held.next_excess() {
+            self.release(id);
+        }
     }
 
     /// Deletes the entries after `after`, once those up to `through` are applied.
@@ -110,19 +114,33 @@ impl<T> Disk<T> {
         }
     }
 
-    pub(super) const fn enable_holding(&mut self) {
-        self.is_holding = true;
+    /// Sets whether entries are held from now on. If not, those that are held are applied.
+    pub(super) fn set_holding(&mut self, is_holding: bool) {
+        if core::mem::replace(&mut self.is_holding, is_holding) && !is_holding {
+            self.release_all(0..u16::MAX);
+        }
     }
 
-    /// Applies the entries that have been held long enough.
+    /// Applies some of the entries that have been held long enough.
     pub(super) fn handle_timeout(&mut self, now: Instant) {
         self.held.set_time(now);
-        self.release_due();
+        let before = self.held.bytes();
+        while before - self.held.bytes() < RELEASED_BYTES_MAX
+            && let Some(id) = self.held.next_due()
+        {
+            self.release(id);
+        }
     }
 
-    fn release_due(&mut self) {
-        while let Some(id) = self.held.next_due() {
+    /// Whether the last timeout has left some of them.
+    pub(super) fn has_due_entries(&self) -> bool {
+        self.held.next_due().is_some()
+    }
+
+    fn release_all(&mut self, mut partitions: Range<u16>) {
+        while let Some(id) = self.held.first_in(partitions.clone()) {
             self.release(id);
+            partitions.start = id.0 + 1;
         }
     }
 
@@ -133,11 +151,7 @@ impl<T> Disk<T> {
 
     /// Queues a read that sees all writes and committed entries so far.
     pub(super) fn read(&mut self, purpose: T, read: Read) {
-        let mut partitions = read.partitions();
-        while let Some(id) = self.held.first_in(partitions.clone()) {
-            self.release(id);
-            partitions.start = id.0 + 1;
-        }
+        self.release_all(read.partitions());
         self.reads.push_back((self.last, purpose, read));
     }
 

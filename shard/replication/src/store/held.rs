@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use store_model::{LogEntry, NetEffect, Operation};
 use wire_message::Instant;
 
-use crate::limits::{HELD_BYTES_MAX, HELD_FOR};
+use crate::limits::{HELD_BYTES_MAX, HELD_FOR, RELEASED_BYTES_MAX};
 use crate::log::LogId;
 use crate::log_index::LogIndex;
 use crate::map::PartitionId;
@@ -42,7 +42,7 @@ impl HeldEntries {
         self.bytes += bytes;
         let held = self.begin(id);
         (held.last, held.bytes) = (Some(index), held.bytes + bytes);
-        held.effect.push(&entry.data)
+        held.effect.push(&entry.data) || held.bytes > RELEASED_BYTES_MAX
     }
 
     /// Holds a trim of entries that are held or applied.
@@ -63,10 +63,19 @@ impl HeldEntries {
         self.now = now;
     }
 
-    /// The partition that has waited longest, if it has waited long enough or too much is held.
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The partition that has waited longest, if too much is held.
+    pub(super) fn next_excess(&self) -> Option<PartitionId> {
+        (self.bytes > HELD_BYTES_MAX).then(|| Some(self.order.first()?.1))?
+    }
+
+    /// The partition that has waited longest, if that is long enough.
     pub(super) fn next_due(&self) -> Option<PartitionId> {
         let &(since, id) = self.order.first()?;
-        (self.bytes > HELD_BYTES_MAX || since + HELD_FOR <= self.now).then_some(id)
+        (since + HELD_FOR <= self.now).then_some(id)
     }
 
     /// The first of some partitions that holds something.

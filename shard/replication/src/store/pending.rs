@@ -3,9 +3,9 @@
 use super::ReplicatedStore;
 
 impl ReplicatedStore {
-    /// From now on, committed entries are held, and only their net effect is applied.
-    pub const fn defer_applying(&mut self) {
-        self.disk.enable_holding();
+    /// Sets whether committed entries are held, so that only their net effect is applied.
+    pub fn defer_applying(&mut self, defers: bool) {
+        self.disk.set_holding(defers);
     }
 
     /// Whether [`Self::flush`] has left an event.

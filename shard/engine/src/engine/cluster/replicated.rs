@@ -255,9 +255,8 @@ impl Engine {
             retry_at: Instant::ZERO,
             ping_at: Instant::ZERO,
         }));
-        if !self.clients.settings.commit.interval.is_zero() {
-            self.cluster.replication().store.defer_applying();
-        }
+        let defers = !self.clients.settings.commit.interval.is_zero();
+        self.cluster.replication().store.defer_applying(defers);
         self.clients.store.waiters_mut().add_node(CONFIRMED);
         self.router.interest_mut().announce_marks();
         self.action_buffers().update_rule_runner();
@@ -384,6 +383,10 @@ impl Engine {
     #[inline(never)]
     pub(super) fn end_replicated_turn(&mut self, now: Instant, out: &mut Outputs) {
         self.settle(now, out);
+        if self.stopping.has_begun() {
+            // After a restart, the applied index is all that a replica knows of the commit index.
+            self.cluster.replication().store.defer_applying(false);
+        }
         let is_busy = !self.cluster.replication().is_idle()
             || self.cluster.has_proxy_work()
             || self.clients.cluster.has_ended_wills();

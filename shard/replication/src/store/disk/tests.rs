@@ -2,7 +2,7 @@ use core::iter::{from_fn, once};
 use core::time::Duration;
 
 use cluster_link::link::Epoch;
-use store_model::{Append, EntryKey, LogEncoder, Number, UnixMillis, WallClock};
+use store_model::{Append, EntryKey, EntryPlace, LogEncoder, Number, UnixMillis, WallClock};
 
 use super::*;
 use crate::limits::{HELD_BYTES_MAX, HELD_FOR};
@@ -14,7 +14,7 @@ const fn session(partition: u16) -> Number {
 /// A disk that holds entries 1 and 2 of the partitions 3, 4 and 5.
 fn holding() -> Disk<()> {
     let mut disk = Disk::new();
-    disk.enable_holding();
+    disk.set_holding(true);
     for partition in 3..6 {
         for index in 1..3 {
             let session = session(partition);
@@ -131,22 +131,74 @@ fn entries_are_applied_after_their_time_and_before_their_trim() {
     assert_eq!(requests(&mut disk), expected);
 }
 
+/// Commits an entry of a little more than `bytes`.
+fn commit_large(disk: &mut Disk<()>, partition: u16, bytes: usize) {
+    let (session, filter) = (session(partition), "a".repeat(bytes).into());
+    commit(disk, 3, Operation::DropSubscription { session, filter });
+}
+
 #[test]
 fn the_oldest_entries_are_applied_when_too_much_is_held() {
-    let mut disk = holding();
-    disk.handle_timeout(Instant::ZERO + HELD_FOR / 2);
-    for partition in [2, 1, 0] {
-        let (session, filter) = (session(partition), "a".repeat(HELD_BYTES_MAX / 3).into());
+    let (mut disk, bytes) = (holding(), RELEASED_BYTES_MAX / 2);
+    for partition in (100..200).rev().take(HELD_BYTES_MAX / bytes) {
         assert!(disk.is_idle());
-        commit(
-            &mut disk,
-            1,
-            Operation::DropSubscription { session, filter },
-        );
-        disk.handle_timeout(Instant::ZERO + HELD_FOR / 2 + Duration::from_millis(1));
+        disk.handle_timeout(Instant::ZERO + Duration::from_millis((200 - partition).into()));
+        commit_large(&mut disk, partition, bytes);
     }
-    let applied = ["3 through 2", "4 through 2", "5 through 2", "2 through 1"];
+    let applied = ["3 through 2", "4 through 2", "5 through 2", "199 through 3"];
     assert_eq!(requests(&mut disk), applied.map(|it| format!("apply {it}")));
+}
+
+#[test]
+fn little_is_applied_at_once() {
+    let mut disk = holding();
+    commit_large(&mut disk, 5, RELEASED_BYTES_MAX);
+    assert_eq!(requests(&mut disk), ["apply 5 through 3"]);
+    for partition in 0..4 {
+        commit_large(&mut disk, partition, RELEASED_BYTES_MAX / 2);
+    }
+    for (count, has_more) in [(2, true), (2, true), (1, false)] {
+        disk.handle_timeout(Instant::ZERO + HELD_FOR);
+        assert_eq!(
+            (requests(&mut disk).len(), disk.has_due_entries()),
+            (count, has_more)
+        );
+    }
+}
+
+#[test]
+fn everything_is_applied_when_holding_ends() {
+    let mut disk = holding();
+    disk.set_holding(false);
+    assert_eq!(
+        requests(&mut disk),
+        [3, 4, 5].map(|it| format!("apply {it} through 2"))
+    );
+}
+
+#[test]
+fn after_a_snapshot_any_message_may_be_in_the_store() {
+    for has_snapshot in [false, true] {
+        let mut disk = holding();
+        disk.set_holding(false);
+        if has_snapshot {
+            disk.write(once(Operation::BeginSnapshot { partition: 4 }), true);
+        }
+        requests(&mut disk);
+        let place = EntryPlace {
+            session: session(4),
+            priority: 0,
+            number: Number(9),
+            is_shared: false,
+        };
+        commit(&mut disk, 3, Operation::Remove(place));
+        let Some(StoreRequest::Write(batch)) = disk.next_request() else {
+            panic!("the entry is applied");
+        };
+        let has_write =
+            matches!(&batch.operations[..], [Operation::ApplyLog { data, .. }] if data.len() > 8);
+        assert_eq!(has_write, has_snapshot);
+    }
 }
 
 #[test]
