@@ -7,8 +7,8 @@ use rocksdb::{
 use store_model::{Family, Refcount};
 
 use crate::limits::{
-    COMPACTION_BYTES_MAX, LEVEL0_FILES_MAX, LOG_BYTES_MAX, LOGS_KEPT, MEMTABLES_MAX,
-    TABLE_BYTES_UNSYNCED,
+    BASE_LEVEL_BYTES_MAX, COMPACTION_BYTES_MAX, LEVEL0_FILES_MAX, LOG_BYTES_MAX, LOGS_KEPT,
+    MEMTABLES_MAX, TABLE_BYTES_UNSYNCED,
 };
 use crate::{Options, open_files};
 
@@ -119,6 +119,7 @@ fn family_options(family: Family, cache: &Cache) -> DbOptions {
     // All families switch memtables together, even while earlier ones are still being flushed.
     options.set_max_write_buffer_number(MEMTABLES_MAX);
     options.set_level_compaction_dynamic_level_bytes(true);
+    options.set_max_bytes_for_level_base(BASE_LEVEL_BYTES_MAX);
     options.set_max_compaction_bytes(COMPACTION_BYTES_MAX);
     if is_short_lived(family) {
         // Compact late, when most records have been deleted.

@@ -67,6 +67,10 @@ pub const TABLE_BYTES_UNSYNCED: u64 = 1 << 20;
 /// Level 0 files of a family with short-lived records. Full: they are compacted.
 pub const LEVEL0_FILES_MAX: i32 = 10;
 
+/// Bytes of the level into which level 0 is compacted. A flushed table spans all keys, so each such compaction rewrites
+/// that whole level, however cold its records are. Full: they move down a level.
+pub const BASE_LEVEL_BYTES_MAX: u64 = 64 << 20;
+
 /// Upper bound of the group latency histogram, in microseconds. Full: longer latencies are clamped.
 pub const LATENCY_US_MAX: u64 = 600_000_000;
 
