@@ -1,3 +1,5 @@
+//! Tests of when held entries reach the local store.
+
 use core::iter::{from_fn, once};
 use core::time::Duration;
 
