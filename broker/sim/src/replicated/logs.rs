@@ -46,11 +46,12 @@ impl SyncedLog {
         let entries = self.entries.get(self.applied..length(index));
         entries.is_some_and(|entries| {
             let all = Effect::of(entries.iter().map(|it| &*it.data));
-            let next = entries
-                .iter()
-                .map(|it| LogEntry::next_number(&it.data))
-                .max();
-            next.is_some_and(|next| LogEntry::next_number(data) >= next)
+            // Its next free number covers these entries, and may be that of an earlier one.
+            let next = |it: &LogEntry| LogEntry::next_number(&it.data);
+            let least = entries.iter().filter_map(next).max();
+            let most = self.entries[..length(index)].iter().filter_map(next).max();
+            least.is_some()
+                && (least..=most).contains(&LogEntry::next_number(data))
                 && Effect::of([data]).is_net_of(&all, &self.effect)
         })
     }
