@@ -15,6 +15,7 @@ use crate::build::{BROKER, GENERATOR, Program};
 use crate::client::Client;
 use crate::load::{Load, publishers};
 use crate::process::Running;
+use crate::replication::written::WAL_BYTES;
 use crate::statistics::median_of;
 
 /// The store's benchmark, whose `raw` mode is the bare write-and-sync loop.
@@ -108,7 +109,7 @@ fn measure(bench: &Bench, options: &DiskOptions, window: u32) -> Result<Sample> 
 /// The commit groups and log bytes written since startup.
 fn groups_and_bytes(broker: &Running) -> Result<(f64, f64)> {
     let groups = broker.metric("skein_store_groups_total")?;
-    Ok((groups, broker.metric("skein_store_group_bytes_total")?))
+    Ok((groups, broker.metric(WAL_BYTES)?))
 }
 
 fn bare_loop(bench: &Bench, seconds: u32, group_size: f64, bytes: f64) -> Result<Commits> {

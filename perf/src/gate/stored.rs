@@ -13,8 +13,8 @@ use super::server::{self, Placement};
 use super::system_calls;
 use crate::client::{Client, PUBACK, publish};
 use crate::interrupt::Interrupt;
+use crate::replication::written::WAL_BYTES;
 
-const LOG_BYTES: &str = "skein_store_group_bytes_total";
 const TOPIC: &str = "stored/0000";
 const PAYLOAD_BYTES: u16 = 256;
 const PAYLOAD: [u8; PAYLOAD_BYTES as usize] = [b'x'; PAYLOAD_BYTES as usize];
@@ -37,7 +37,7 @@ pub(crate) fn measure(program: &Path, interrupt: &Interrupt) -> Result<[f64; 2]>
             interrupt.check()?;
             publisher.request(&packet, &PUBACK)?;
         }
-        let bytes = broker.metric(LOG_BYTES)?;
+        let bytes = broker.metric(WAL_BYTES)?;
         drop(publisher);
         Ok([float(system_calls::total_of(broker, interrupt)?), bytes])
     };
@@ -58,9 +58,9 @@ pub(crate) fn measure_for_many(program: &Path, interrupt: &Interrupt) -> Result<
             interrupt.check()?;
             Client::create_offline_session(broker.address, &format!("away-{number}"), TOPIC)?;
         }
-        let before = broker.metric(LOG_BYTES)?;
+        let before = broker.metric(WAL_BYTES)?;
         publisher.request(&publish(TOPIC, &PAYLOAD, Qos::AtLeastOnce)?, &PUBACK)?;
-        bytes.push(broker.metric(LOG_BYTES)? - before);
+        bytes.push(broker.metric(WAL_BYTES)? - before);
     }
     Ok((bytes[1] - bytes[0]) / f64::from(SESSIONS_MANY - SESSIONS_FEW))
 }

@@ -9,6 +9,9 @@ use crate::interrupt::Interrupt;
 use crate::metrics::Metrics;
 use crate::process::Running;
 
+/// The metric that counts a store's WAL bytes.
+pub(crate) const WAL_BYTES: &str = "skein_store_group_bytes_total";
+
 /// The threads that flush memtables.
 pub(crate) const FLUSH: &str = "rocksdb:high";
 
@@ -21,7 +24,7 @@ const QUIET_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The WAL bytes of all nodes.
 pub(crate) fn wal_bytes(nodes: &[Running]) -> Result<f64> {
-    total(nodes, "skein_store_group_bytes_total")
+    total(nodes, WAL_BYTES)
 }
 
 /// The table bytes of all nodes. They must have one writer thread, because the threads of subcompactions exit.
