@@ -1,13 +1,13 @@
 //! Validates and applies the cluster's configuration on this node.
 
-use anyhow::{anyhow, bail};
-use broker_config::{Changes, Scope, is_at_or_below};
-use broker_control::{ConfigChange, Control, SharedConfig, Values, values_of};
+use anyhow::anyhow;
+use broker_config::Scope;
+use broker_control::{BrokerHandle, ConfigChange, Control, SharedConfig, Values, values_of};
 use tracing::info;
 
 use super::accounts::with_accounts;
 use super::layers::Layers;
-use super::{Reload, Report, changes};
+use super::{Reload, Report, changes, new_keys};
 
 const ALARM: &str = "config_not_shared";
 
@@ -37,31 +37,16 @@ impl Reload {
         Ok((report, values_of(&layers.shared)))
     }
 
-    /// Refuses a key while a node runs a version without it, because that node could apply no later change either.
     fn check_peers_know_keys(&self, request: &ConfigChange) -> anyhow::Result<()> {
-        if let Some(old) = self.too_old_for(request, "webhooks", 5) {
-            bail!("webhooks need version 0.5.0 on all nodes; upgrade {old} first");
-        }
-        if let Some(old) = self.too_old_for(request, "too_few_racks", 6) {
-            bail!("alarms.too_few_racks needs version 0.6.0 on all nodes; upgrade {old} first");
+        let Some(cluster) = self.broker.as_ref().and_then(BrokerHandle::cluster) else {
+            return Ok(());
+        };
+        for node in &cluster.features.nodes {
+            if let Some(version) = &node.version {
+                new_keys::check_known(request, &node.name, version)?;
+            }
         }
         Ok(())
-    }
-
-    /// The name of a node before version 0.`minor`, if the request sets this key of the section `alarms`.
-    fn too_old_for(&self, request: &ConfigChange, name: &str, minor: u8) -> Option<String> {
-        let is_set = request.values.iter().any(|(key, value)| {
-            let key = Changes::key(key).unwrap_or_default();
-            value.as_ref().is_some_and(|value| {
-                is_at_or_below(&key, &format!("alarms.{name}"))
-                    || key == "alarms" && value.contains(name)
-            })
-        });
-        let is_old = |version: &str| (3..minor).any(|it| version.starts_with(&format!("0.{it}.")));
-        let cluster = self.broker.as_ref().filter(|_| is_set)?.cluster()?;
-        let mut nodes = cluster.features.nodes.iter();
-        let old = nodes.find(|it| it.version.as_deref().is_some_and(is_old))?;
-        Some(old.name.to_string())
     }
 
     /// Applies the cluster's values. If that fails, users and API keys are still applied.
