@@ -2,6 +2,7 @@
 
 import pytest
 
+import wire
 from broker import until
 from replicated import client_led_by, collect, lose, store_session, wait_until_replicated
 from test_api import run
@@ -82,7 +83,12 @@ def test_a_node_that_leaves_goes_on_alone_until_it_is_started_again(nodes, at_mo
     for broker in (one, other):
         until(lambda: connected(broker) == NODES - 2, "the others know at once", at_most(3))
     run(leaving, "bans", "add", "clients", "alone")
-    publishers[leaving].publish("leave/x", "alone", 1)
+    # A publish that arrives before the node has a partition map of its own is void, and the client repeats it.
+    publishers[leaving].send(wire.publish("leave/x", b"alone", 1, 1000))
+    answer = publishers[leaving].recv()
+    assert (answer.kind, answer.code) in ((wire.PUBACK, 0), (wire.DISCONNECT, 0x9C))
+    if answer.kind == wire.DISCONNECT:
+        assert leaving.client("again").publish("leave/x", "alone", 1).code == 0
     assert far.message().payload == b"alone"
     publishers[one].publish("leave/x", "together", 1)
     assert near.message().payload == b"together"
