@@ -21,7 +21,8 @@ import transports
 import wire
 
 HOST = "127.0.0.1"
-TROUBLE = re.compile(r"\b(WARN|ERROR)\b|panicked")
+# An INFO line may quote another server's error, such as MySQL's "ERROR 1045".
+TROUBLE = re.compile(r"^(?!\S+ +INFO ).*\b(WARN|ERROR)\b|panicked")
 # What a cluster node says beside its alarm, when peers stop or the machine is busy.
 NOT_READY = re.compile(r'"node_not_ready" reason="(no_majority|partitions_unavailable|cut_off|\w+_stalled)"')
 # Under mosquitto's own name for the same thing.
