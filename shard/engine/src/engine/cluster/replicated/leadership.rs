@@ -297,7 +297,15 @@ impl Engine {
         let is_cut_off = !has_majority && live + failed > 2;
         let is_routing = state.readiness.stage() == Stage::Routing;
         state.absence.set_cut_off(is_cut_off, is_routing, now);
-        if is_cut_off {
+        // `begin_routing` finds a failure only if the shard has routed before it.
+        let own = state.settings.member;
+        let is_failed = state.store.map().is_some_and(|map| {
+            !map.is_live(own)
+                && map
+                    .registration(own.node)
+                    .is_some_and(|it| it.member == own)
+        });
+        if is_cut_off || is_failed {
             state.note_absence(now);
         }
         self.clients
