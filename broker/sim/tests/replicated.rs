@@ -145,12 +145,24 @@ fn a_node_that_loses_large_packets_is_excluded_instead_of_its_peer() {
     }
 }
 
+/// In this seed, a device returns to its former leader through a node with an old map, before the proxy's report arrives there.
+#[test]
+fn a_connect_can_overtake_the_report_that_defers_a_will() {
+    assert_eq!(run_permanent_fault(115_503_478, false).violation, None);
+}
+
 /// In these seeds, a node is failed and readmitted without ever getting a map that says so.
 #[test]
 fn a_node_that_has_missed_its_failure_voids_its_publishes() {
     for seed in [91, 313, 882] {
         assert_eq!(run_replicated(seed, false).violation, None, "{seed}");
     }
+}
+
+/// In this seed, a restarted node accepts devices and is failed before it has ever routed. Their earlier wills are then published.
+#[test]
+fn a_node_that_fails_while_it_starts_makes_its_devices_announce_themselves_again() {
+    assert_eq!(run_replicated(357, false).violation, None);
 }
 
 #[test]

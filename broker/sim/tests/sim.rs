@@ -36,6 +36,12 @@ fn shown(trace: &str) -> &str {
     tail(trace, LINES_SHOWN)
 }
 
+/// In this seed, a subscriber gets a retained value and then the live message before it. Its full queue drops the next.
+#[test]
+fn a_full_queue_can_leave_a_subscriber_with_an_older_value() {
+    run_all([(115_503_479, 2)].into_iter());
+}
+
 /// Runs a share of the seeds and checks their coverage.
 fn part(part: u64) {
     if let Some(seeds) = selected() {

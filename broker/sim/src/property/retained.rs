@@ -92,9 +92,13 @@ fn check_live(history: &History, session: &Session, topic: &str) -> Checked {
         .iter()
         .any(|one| one.retain_as_published);
     let last = history.message(*last);
-    let newer = before.iter().find(|(newer, other, _)| {
+    // A retained copy can precede the live messages that lead up to it, and a full queue can drop the last of those.
+    let has_dropped = history.drops.get(&session.client).is_some_and(|it| *it > 0);
+    let newer = before.iter().find(|(newer, other, has_retain)| {
         let newer = history.message(*newer);
-        let is_ordered = (*is_replayed && is_distinguishable) || newer.publisher == last.publisher;
+        let is_ordered = (*is_replayed && is_distinguishable)
+            || (newer.publisher == last.publisher
+                && !(*has_retain && is_distinguishable && has_dropped));
         other == qos && is_ordered && supersedes(newer, last)
     });
     ensure(newer.is_none(), "retained", || {

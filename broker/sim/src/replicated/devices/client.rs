@@ -13,7 +13,7 @@ use wire_mqtt::{
 
 use super::oracle::{Outcome, WillOracle};
 use crate::replicated::context::{
-    CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, label,
+    CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, label, machine_index,
 };
 use crate::replicated::machine::ConnectionId;
 use crate::replicated::network::{Loss, MTU};
@@ -58,8 +58,7 @@ pub(super) struct Device {
     id: String,
     protocol: Client,
     connection: Option<Connection>,
-    /// The wills that are dropped if it is back before the given time.
-    deferred: Vec<(usize, Instant)>,
+    deferred: Vec<DeferredWill>,
     /// Until when each CONNECT may reach the leader whose node crashed before answering, or gave up on it. Oldest first.
     stray_connects: Vec<Instant>,
     /// The number of its last message.
@@ -70,6 +69,14 @@ pub(super) struct Device {
     round_trips_left: usize,
     /// `None` once it is gone.
     act_at: Option<Instant>,
+}
+
+/// A will that is dropped if its device is back in time.
+struct DeferredWill {
+    will: usize,
+    due: Instant,
+    /// The leader of its proxied connection, if a lossy path can delay the proxy's report of why that has ended.
+    unaware_leader: Option<Leader>,
 }
 
 struct Connection {
@@ -314,6 +321,12 @@ impl Device {
         else {
             return;
         };
+        // A CONNECT that overtakes the proxy's report is an ordinary takeover, which publishes the will.
+        let leader = node
+            .map_of(self.partition())
+            .and_then(|it| self.leader_in(it));
+        self.deferred
+            .retain(|it| leader.is_none() || it.unaware_leader != leader);
         let mut connection = Connection {
             node: node.process.member,
             will: oracle.add(),
@@ -372,8 +385,8 @@ impl Device {
                 connection.leader = node
                     .map_of(self.partition())
                     .and_then(|it| self.leader_in(it));
-                for (will, _) in self.deferred.drain(..).filter(|(_, due)| now < *due) {
-                    oracle.set(will, Outcome::Returned, context);
+                for deferred in self.deferred.drain(..).filter(|it| now < it.due) {
+                    oracle.set(deferred.will, Outcome::Returned, context);
                     context.stats.dropped_wills += 1;
                 }
             }
@@ -473,7 +486,16 @@ impl Device {
             self.stray_connects.remove(0);
         } else if is_reported || is_at_leader {
             let grace = Duration::from_millis((context.will_grace_s * 1000 - CLOCK_SKEW_MS).into());
-            self.deferred.push((will, connection.alive_at + grace));
+            let is_lossy = matches!(context.permanent, Some(PermanentFault::LossyPaths(_)));
+            self.deferred.push(DeferredWill {
+                will,
+                due: connection.alive_at + grace,
+                unaware_leader: connection.leader.filter(|it| {
+                    is_lossy
+                        && !is_at_leader
+                        && context.faulty.contains(&machine_index(it.member.node))
+                }),
+            });
         }
         Ok(())
     }
