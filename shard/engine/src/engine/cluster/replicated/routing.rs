@@ -62,6 +62,12 @@ impl Replicated {
         self.readiness.stage() == Stage::Routing && self.producer.view().suspended.is_empty()
     }
 
+    /// Whether a deposed leader is in the fallback, as one is that was forgotten with the messages on its link. It must store
+    /// nothing more in this view: after a later number, it would drop the retransmissions of earlier ones as duplicates.
+    fn may_have_gap(&self, node: ShardId) -> bool {
+        self.readiness.fallback().contains(node) && self.producer.is_affected(&ShardSet::one(node))
+    }
+
     /// Whether a new message can be sent while some partitions take none. `is_held` if a suspended one must get it.
     #[cold]
     fn can_send(
@@ -284,12 +290,21 @@ impl Engine {
     ) -> Watermarks {
         let mut waits = Watermarks::NONE;
         for to in targets.all.iter() {
-            let mode = DeliveryMode {
+            let mut mode = DeliveryMode {
                 plain: targets.plain.contains(to),
                 stored: targets.storing.contains(to),
             };
             let picks = targets.picks.iter().filter(|(shard, _)| *shard == to);
-            let picks: Vec<_> = picks.map(|(_, pick)| *pick).collect();
+            let mut picks: Vec<_> = picks.map(|(_, pick)| *pick).collect();
+            if mode.stored && self.info.is_node(to) && self.cluster.replication().may_have_gap(to) {
+                // It is never confirmed, and so is held for the next view, which picks again.
+                picks.clear();
+                waits.add(to, Transmission::to_bits(tag.transmission));
+                mode.stored = false;
+                if !mode.plain {
+                    continue;
+                }
+            }
             // What is only for the clean sessions of a node is not confirmed.
             let is_clean = !mode.stored && self.info.is_node(to);
             envelope.tag = Some(if is_clean {
