@@ -272,10 +272,16 @@ def test_in_a_cluster_every_node_gets_the_reply(start, tmp_path, idle, send):
     nodes = form(start, tmp_path, idle)
     # A stored subscription is in force on all nodes at SUBACK.
     device = device_of(nodes[1], props=STORED)
+    repeated = []
     for number, node in enumerate(nodes * 10):
         request = send(node, payload=str(number))
-        echo(device, device.message())
+        while (command := device.message()).payload != b"%d" % number:
+            assert int(command.payload) < number
+            repeated.append(command.payload)
+        echo(device, command)
         assert result(request) == str(number)
+    # A node that has given up partitions retransmits unconfirmed QoS 1 messages, even after the cluster is balanced.
+    assert len(set(repeated)) == len(repeated) <= len(nodes)
     device.publish("state", "retained", 1, retain=True)
     until(lambda: call(nodes[0], "GET", "/mqtt/retainer/message/state")[0] == 200, "it is replicated")
     with stream(nodes[0], "/subscribe?topic=state&qos=1") as lines:
