@@ -55,6 +55,8 @@ SETTINGS = {
     "listeners.tcp.default.tcp_options.recbuf": "16KB",
     "overload_protection.max_delay": "1ms",
     "overload_protection.patience": "200ms",
+    # This rule adds CPU work per message. Without it, an optimised shard on a fast machine keeps up with the flood.
+    "rule_engine.rules.cost.sql": 'SELECT sha256(payload) AS digest FROM "flood"',
 }
 
 
