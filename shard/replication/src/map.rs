@@ -59,7 +59,7 @@ struct Node {
 }
 
 impl PartitionMap {
-    /// Creates a map of empty partitions, spread over `founders`.
+    /// Creates a map of empty partitions at the latest feature level, spread over `founders`.
     ///
     /// # Errors
     ///
@@ -75,7 +75,7 @@ impl PartitionMap {
         let mut map = Self {
             version: Version(0),
             epoch: Epoch(1),
-            level: FeatureLevel::FIRST,
+            level: FeatureLevel::LATEST,
             replication_factor,
             nodes: BTreeMap::new(),
             partitions: vec![Partition::default(); partitions.into()],
@@ -139,7 +139,7 @@ impl PartitionMap {
         for node in self.nodes.values_mut() {
             node.registration = node.registration.at_level(level);
         }
-        self.raise_level(level);
+        self.level = level;
     }
 
     /// Grows by one with each accepted command.

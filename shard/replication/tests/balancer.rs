@@ -354,7 +354,6 @@ fn a_fourth_node_moves_only_its_share_of_the_leaders() {
 #[test]
 fn surplus_replicas_are_dropped_when_the_failed_nodes_return() {
     let mut map = new_map(60, 5);
-    map.raise_level(FeatureLevel::SELF_HEALING);
     apply(&mut map, [1, 2].map(member).map(Command::MarkFailed));
     assert!(map.partitions().any(|(_, it)| it.replicas.len() == 4));
     apply(&mut map, [1, 2].map(registration).map(Command::Register));

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use cluster_link::FeatureLevel;
 use shard_replication::{Command, Controller, Heartbeat, PartitionId, PartitionMap};
 use wire_message::Instant;
 
@@ -133,7 +132,6 @@ fn partitions_are_suspended_after_a_while_and_resumed_in_groups() {
         &mut new_map(20, 5),
         &mut Controller::new(TIMEOUT, Instant::ZERO),
     );
-    map.raise_level(FeatureLevel::LATEST);
     let on_both = map
         .partitions()
         .filter(|(_, it)| it.isr.contains(&id(4)) && it.isr.contains(&id(5)));
@@ -167,7 +165,6 @@ fn a_partition_without_a_leader_delays_no_suspension() {
         &mut new_map(20, 5),
         &mut Controller::new(TIMEOUT, Instant::ZERO),
     );
-    map.raise_level(FeatureLevel::LATEST);
     let [.., suspended] = [500, 1000, 1500].map(|it| suspended_at(controller, map, 2, it));
     let leaderless = map.partitions().filter(|(_, it)| it.leader.is_none());
     let leaderless: BTreeSet<_> = leaderless.map(|(id, _)| id).collect();
@@ -176,19 +173,12 @@ fn a_partition_without_a_leader_delays_no_suspension() {
 }
 
 #[test]
-fn nothing_is_suspended_at_the_first_level_or_if_no_partition_would_gain() {
-    for (level, nodes, live) in [
-        (FeatureLevel::FIRST, 5, 3),
-        (FeatureLevel::SELF_HEALING, 5, 2),
-        (FeatureLevel::LATEST, 2, 1),
-    ] {
-        let (map, controller) = (
-            &mut new_map(20, nodes),
-            &mut Controller::new(TIMEOUT, Instant::ZERO),
-        );
-        map.raise_level(level);
-        for millis in [500, 1000, 1500] {
-            assert!(suspended_at(controller, map, live, millis).is_empty());
-        }
+fn nothing_is_suspended_if_no_partition_would_gain() {
+    let (map, controller) = (
+        &mut new_map(20, 2),
+        &mut Controller::new(TIMEOUT, Instant::ZERO),
+    );
+    for millis in [500, 1000, 1500] {
+        assert!(suspended_at(controller, map, 1, millis).is_empty());
     }
 }

@@ -1,6 +1,5 @@
 //! Replicating the controller's decisions.
 
-use cluster_link::FeatureLevel;
 use serde_json::{Value, json};
 use shard_replication::{Command, MapError, Move, MoveStep, PartitionId, PartitionMap};
 
@@ -16,8 +15,7 @@ fn apply(base: &PartitionMap, delta: Value) -> Result<PartitionMap, MapError> {
 
 /// A map at the latest level, and the delta of a failover.
 fn failover() -> (PartitionMap, Value) {
-    let mut base = new_map(1, 3);
-    base.raise_level(FeatureLevel::LATEST);
+    let base = new_map(1, 3);
     let mut next = base.clone();
     next.apply(Command::MarkFailed(member(1)))
         .expect("it is live");

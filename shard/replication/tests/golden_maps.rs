@@ -1,4 +1,4 @@
-//! The maps that command sequences give in 0.3.0. Its nodes compute the map themselves, so any difference splits a mixed cluster.
+//! The maps that command sequences give in 0.3.0. Its log holds the commands, and each node must derive the same map from them.
 //!
 //! Each step is a sample with the command as JSON, and one with the outcome. The scripts here only create missing samples.
 
@@ -8,6 +8,8 @@ use cluster_link::NodeId;
 use scripts_golden::{Random, Samples, assert_every_variant};
 use serde_json::{Value, from_value, json};
 use shard_replication::{Command, Move, MoveStep, PartitionMap, Registration};
+
+use crate::nodes::stored_without_level;
 
 /// Steps in the notation of [`step`].
 const SCENARIOS: [(&str, &str); 8] = [
@@ -198,7 +200,8 @@ fn node_ids(value: &Value) -> BTreeSet<NodeId> {
 fn create(step: &Value) -> PartitionMap {
     let (partitions, replicas, founders): (u16, usize, Vec<Registration>) =
         from_value(step["new"].clone()).expect("the first step creates the map");
-    PartitionMap::new(partitions, replicas, founders).expect("the sizes are valid")
+    let map = PartitionMap::new(partitions, replicas, founders);
+    stored_without_level(&map.expect("the sizes are valid"))
 }
 
 /// Compares the map after each step with its sample, and returns the accepted commands.

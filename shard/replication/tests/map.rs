@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use cluster_link::FeatureLevel;
 use shard_replication::{Command, MapError, Partition, PartitionId, PartitionMap, Registration};
 
-use crate::nodes::{id, member, new_map, registration, restarted};
+use crate::nodes::{id, member, new_map, registration, restarted, stored_without_level};
 
 fn first(map: &PartitionMap) -> &Partition {
     map.partition(PartitionId(0))
@@ -223,13 +222,11 @@ fn an_import_is_awaited_until_it_ends_or_its_node_is_removed() {
 }
 
 #[test]
-fn a_partition_below_its_minimum_gets_a_substitute_at_once_from_level_2_on() {
-    for (level, expected) in [
-        (FeatureLevel::FIRST, [3, 3]),
-        (FeatureLevel::SELF_HEALING, [3, 4]),
+fn a_partition_below_its_minimum_gets_a_substitute_at_once_except_in_a_replay_of_level_1() {
+    for (mut map, expected) in [
+        (new_map(1, 5), [3, 4]),
+        (stored_without_level(&new_map(1, 5)), [3, 3]),
     ] {
-        let mut map = new_map(1, 5);
-        map.raise_level(level);
         let replicas = [1, 2].map(|number| {
             map.apply(Command::MarkFailed(member(number))).unwrap();
             first(&map).replicas.len()
@@ -251,12 +248,6 @@ fn a_leader_that_resigns_leaves_every_isr_and_is_not_elected_again() {
     // A mere failure would leave it in an ISR of two.
     map.apply(Command::MarkFailed(member(3))).unwrap();
     let resign = Command::Resign(PartitionId(0), first(&map).leader.unwrap());
-    assert_eq!(
-        map.apply(resign.clone()),
-        Err(MapError::Stale),
-        "at level 1"
-    );
-    map.raise_level(FeatureLevel::SELF_HEALING);
     map.apply(resign.clone()).unwrap();
     assert_eq!(led_by(&map, 2), 6);
     map.apply(Command::Register(registration(1))).unwrap();

@@ -48,3 +48,10 @@ pub(crate) fn restarted(number: u8, lost_data: bool) -> Registration {
 pub(crate) fn new_map(partitions: u16, nodes: u8) -> PartitionMap {
     PartitionMap::new(partitions, 3, (1..=nodes).map(registration)).expect("the sizes are valid")
 }
+
+/// The map as 0.3.0 has stored it, which gives it level 1.
+pub(crate) fn stored_without_level(map: &PartitionMap) -> PartitionMap {
+    let mut stored = serde_json::json!(map);
+    stored.as_object_mut().expect("an object").remove("level");
+    serde_json::from_value(stored).expect("the level is optional")
+}

@@ -16,9 +16,9 @@ fn nodes(shards: &[u16]) -> impl Iterator<Item = Registration> {
         .map(|(number, count)| with_shards(number, *count))
 }
 
-fn founded(partitions: u16, shards: &[u16], level: FeatureLevel) -> PartitionMap {
+fn founded(partitions: u16, shards: &[u16]) -> PartitionMap {
     let mut map = PartitionMap::new(partitions, 3, nodes(shards)).expect("the sizes are valid");
-    map.start_at(level);
+    map.start_at(FeatureLevel::LATEST);
     map
 }
 
@@ -52,7 +52,7 @@ const SIZES: [(u16, &[u16]); 6] = [
 #[test]
 fn a_new_map_uses_all_shards_and_needs_no_move() {
     for (partitions, shards) in SIZES {
-        let map = founded(partitions, shards, FeatureLevel::LATEST);
+        let map = founded(partitions, shards);
         assert_even(&map);
         assert!(!map.has_moves());
     }
@@ -98,7 +98,6 @@ fn a_grown_or_upgraded_cluster_comes_to_use_all_shards() {
     for (partitions, shards) in &SIZES[..5] {
         for founders in [1, shards.len().try_into().unwrap()] {
             let mut map = new_map(*partitions, founders);
-            map.raise_level(FeatureLevel::LATEST);
             for node in nodes(shards) {
                 map.apply(Command::Register(node)).unwrap();
             }
@@ -111,7 +110,6 @@ fn a_grown_or_upgraded_cluster_comes_to_use_all_shards() {
 #[test]
 fn a_large_upgraded_cluster_comes_to_use_all_shards() {
     let mut map = new_map(4096, 24);
-    map.raise_level(FeatureLevel::LATEST);
     for node in nodes(&[60; 24]) {
         map.apply(Command::Register(node)).unwrap();
     }
@@ -146,7 +144,7 @@ fn a_failover_spreads_over_the_survivors() {
         (256, &[3; 9]),
         (4096, &[60; 24]),
     ] {
-        let map = founded(partitions, shards, FeatureLevel::LATEST);
+        let map = founded(partitions, shards);
         assert_eq!(successors(&map), shards.len() - 1);
     }
 }
@@ -154,21 +152,17 @@ fn a_failover_spreads_over_the_survivors() {
 #[test]
 fn up_to_three_nodes_of_one_shard_lead_in_rotation() {
     for count in 1..=3 {
-        let map = founded(256, &vec![1; count.into()], FeatureLevel::FIRST);
-        assert_eq!(map, new_map(256, count));
+        let map = founded(256, &vec![1; count.into()]);
+        assert!(map.partitions().eq(new_map(256, count).partitions()));
     }
 }
 
 #[test]
-fn the_map_learns_of_shards_only_at_level_2() {
-    let mut map = founded(8, &[3], FeatureLevel::FIRST);
+fn an_upgraded_map_learns_of_shards_from_the_heartbeats() {
     let mut heard = [heartbeat(1, &[])];
     heard[0].registration = with_shards(1, 3);
-    assert!(!serde_json::to_string(&map).unwrap().contains("shards"));
-    assert_eq!(decide(&map, 0, &heard), []);
-    map.raise_level(FeatureLevel::SHARD_BALANCE);
     assert_eq!(
-        decide(&map, 0, &heard),
+        decide(&new_map(8, 1), 0, &heard),
         [Command::Register(with_shards(1, 3))]
     );
 }

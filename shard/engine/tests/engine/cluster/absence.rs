@@ -14,10 +14,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const AWAY: usize = 2;
 
 fn cluster() -> Nodes {
-    let mut nodes = Nodes::new(&[1, 2, 2]);
-    nodes.partitions.raise_level();
-    nodes.settle();
-    nodes
+    Nodes::new(&[1, 2, 2])
 }
 
 fn rejoin(nodes: &mut Nodes) {

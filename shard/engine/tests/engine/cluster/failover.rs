@@ -210,7 +210,6 @@ fn only_affected_publishes_wait_while_the_deposed_leader_runs() {
         (true, "$share/g/affected/#"),
     ] {
         let mut nodes = Nodes::new(&[2, 1, 1, 2, 1]);
-        nodes.partitions.raise_level();
         let [name, other] = [[0, 1, 2], [3, 4, 0]].map(|it| nodes.partitions.client_on(it));
         let (affected, _) = nodes.resume(0, &name);
         nodes.subscribe(0, affected, filter, Qos::AtLeastOnce);
@@ -311,7 +310,6 @@ fn an_addressed_message_goes_to_a_deposed_leader_that_can_still_commit() {
 #[test]
 fn a_pooled_broadcast_survives_a_failover_and_a_restart_of_all_nodes() {
     let mut nodes = Nodes::new(&[1, 2, 3]);
-    nodes.partitions.raise_level();
     let names: Vec<_> = (0..24).map(|number| format!("s{number}")).collect();
     for name in &names {
         let (client, _) = nodes.resume(1, name);

@@ -20,7 +20,6 @@ struct Scene {
 impl Scene {
     fn new(lost_filter: &str, moved_filter: &str) -> Self {
         let mut nodes = Nodes::new(&[2, 1, 1, 2, 3]);
-        nodes.partitions.raise_level();
         let lost = nodes.partitions.client_on([0, 1, 2]);
         let map = &nodes.partitions.map;
         let survives = |name: &String| {

@@ -56,10 +56,6 @@ impl Partitions {
         self.map = Arc::new(PartitionMap::new(count, 3, [founder]).expect("the sizes are valid"));
     }
 
-    pub(crate) fn raise_level(&mut self) {
-        Arc::make_mut(&mut self.map).raise_level(FeatureLevel::LATEST);
-    }
-
     /// Makes `node` the leader of a client's partition, as the balancer would.
     pub(crate) fn move_leader(&mut self, client: &str, node: usize) {
         let partition = self.map.partition_of(client);

@@ -419,8 +419,6 @@ fn a_round_of_anti_entropy_is_linear_in_the_shards() {
 #[test]
 fn a_node_that_resumes_does_not_retain_what_its_client_has_replaced_elsewhere() {
     let mut nodes = Nodes::new(&[2, 1, 1]);
-    nodes.partitions.raise_level();
-    nodes.settle();
     let connect = Connect::new(Version::V5, "device");
     let old = nodes.connect(0, &connect).0;
     nodes.fail(0);

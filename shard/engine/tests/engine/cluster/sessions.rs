@@ -230,7 +230,7 @@ fn a_will_precedes_what_its_client_sends_to_another_node() {
 }
 
 #[test]
-fn sockname_is_the_accepting_listener_from_level_2_on() {
+fn sockname_is_the_accepting_listener() {
     let sql = r#"SELECT sockname FROM "$events/client/connack", "$events/client/connected", "$events/client/ping", "$events/client/disconnected""#;
     let mut nodes = Nodes::new(&[1, 1, 1]);
     let (watcher, _) = nodes.connect_clean(0, "watcher");
@@ -255,9 +255,6 @@ fn sockname_is_the_accepting_listener_from_level_2_on() {
         nodes.advance(SECOND / 10);
         nodes.receive(0, watcher)
     };
-    assert_eq!(visit(&mut nodes, 1), vec![address(0); 4]);
-    nodes.partitions.raise_level();
-    nodes.settle();
     for node in [1, 2, 0] {
         assert_eq!(visit(&mut nodes, node), vec![address(node); 4]);
     }

@@ -22,7 +22,6 @@ struct Scene {
 impl Scene {
     fn new(failing: [usize; 2], filter: &str) -> Self {
         let mut nodes = Nodes::new(&[1, 1, 1, 2, 2]);
-        nodes.partitions.raise_level();
         let affected = nodes.partitions.client_on([0, 1, 2]);
         let (publisher, _) = nodes.connect_clean(4, "publisher");
         // No time passes before the failure, so the followers have not applied the subscription.

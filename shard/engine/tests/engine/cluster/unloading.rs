@@ -16,7 +16,6 @@ const SESSIONS: usize = 1200;
 #[test]
 fn unloading_takes_several_turns_and_acknowledges_no_abandoned_write() {
     let mut nodes = Nodes::new(&[1, 1, 1]);
-    nodes.partitions.raise_level();
     let (last, map) = (nodes.led_by(0, "last"), Arc::clone(&nodes.partitions.map));
     let names = (0..u32::MAX).map(|it| format!("s{it}"));
     for name in names

@@ -16,7 +16,7 @@ use crate::engine_stored::real_clients::with_will;
 /// The node that never fails, where the watcher is connected.
 const SAFE: usize = 2;
 
-/// Three nodes at the latest feature level, a subscriber to wills, and a device whose partition node 0 leads.
+/// Three nodes, a subscriber to wills, and a device whose partition node 0 leads.
 struct Scene {
     nodes: Nodes,
     watcher: Client,
@@ -38,13 +38,6 @@ const CHANGES: [(usize, Change); 7] = [
 
 impl Scene {
     fn new() -> Self {
-        let mut scene = Self::at_first_level();
-        scene.nodes.partitions.raise_level();
-        scene.nodes.settle();
-        scene
-    }
-
-    fn at_first_level() -> Self {
         let mut nodes = Nodes::with(&[1, 2, 1], |_, it| it.events.disconnected = true);
         let (watcher, _) = nodes.connect_clean(SAFE, "watcher");
         nodes.subscribe(SAFE, watcher, "state", Qos::AtLeastOnce);
@@ -54,6 +47,18 @@ impl Scene {
             watcher,
             device,
         }
+    }
+
+    /// Node 1 has restarted, and gets no partition map until [`Self::send_map`].
+    fn without_map() -> Self {
+        let mut scene = Self::new();
+        scene.nodes.partitions.lagging.insert(1);
+        scene.nodes.restart(1);
+        scene
+    }
+
+    fn send_map(&mut self) {
+        self.nodes.partitions.lagging.clear();
     }
 
     fn connect_stored(&mut self, node: usize) -> Client {
@@ -213,10 +218,10 @@ fn the_will_of_a_clean_session_comes_once_when_its_node_restarts_or_stops() {
 }
 
 #[test]
-fn the_will_of_a_connected_clean_session_is_copied_when_the_level_is_raised() {
-    let mut scene = Scene::at_first_level();
+fn the_will_of_a_connected_clean_session_is_copied_when_the_first_map_arrives() {
+    let mut scene = Scene::without_map();
     scene.connect_clean(1);
-    scene.nodes.partitions.raise_level();
+    scene.send_map();
     assert_eq!(scene.received_in(1), 0);
     scene.nodes.fail(1);
     assert_eq!(scene.received_in(8), 1);
@@ -229,17 +234,17 @@ fn the_will_of_a_connected_clean_session_is_copied_when_the_level_is_raised() {
 fn wills_that_exceed_the_replication_backlog_are_copied_later() {
     // The backlog has room for 128 of them.
     let (payload, count) = (vec![0; 65_535], 135);
-    let mut scene = Scene::at_first_level();
+    let mut scene = Scene::without_map();
     for number in 1..=count {
         let id = format!("large{number}");
         let topic = if number == count { "state" } else { "other" };
         let mut connect = with_will(&Connect::new(Version::V311, &id), topic, false);
         connect.will.as_mut().expect("it has one").payload = &payload;
-        scene.nodes.connect(0, &connect);
+        scene.nodes.connect(1, &connect);
     }
-    scene.nodes.partitions.raise_level();
+    scene.send_map();
     assert_eq!(scene.received_in(1), 0);
-    scene.nodes.fail(0);
+    scene.nodes.fail(1);
     assert_eq!(scene.received_in(10), 1);
 }
 
@@ -381,16 +386,16 @@ fn a_granted_claim_does_not_replace_a_copy_of_the_will() {
 }
 
 #[test]
-fn an_absence_before_the_upgrade_disconnects_no_device_after_it() {
-    let mut scene = Scene::at_first_level();
-    let client = scene.connect_clean(0);
+fn a_pause_before_the_first_map_disconnects_no_device_after_it() {
+    let mut scene = Scene::without_map();
+    let client = scene.connect_clean(1);
     scene.received_in(1);
-    scene.nodes.brokers[0].call(0, |engine, now, _| {
+    scene.nodes.brokers[1].call(0, |engine, now, _| {
         engine.paused(Duration::from_secs(10), now);
     });
-    scene.nodes.partitions.raise_level();
+    scene.send_map();
     assert_eq!(scene.received_in(20), 0);
-    assert!(!scene.nodes.brokers[0].is_closed(client));
+    assert!(!scene.nodes.brokers[1].is_closed(client));
 }
 
 #[test]
@@ -430,7 +435,6 @@ fn the_will_on_a_lost_node_does_not_follow_that_of_a_later_connection() {
 #[test]
 fn a_device_that_loses_two_nodes_in_a_row_gets_one_will() {
     let mut nodes = Nodes::new(&[1, 1, 1, 1, 1]);
-    nodes.partitions.raise_level();
     let (watcher, _) = nodes.connect_clean(SAFE, "watcher");
     nodes.subscribe(SAFE, watcher, "state", Qos::AtLeastOnce);
     let device = nodes.partitions.client_on([0, 1, 2]);
