@@ -6,7 +6,6 @@
 //! divisible by three use only QoS 1, and have devices whose wills get a grace period; the others add QoS 2, and wills without one. In half of the seeds the
 //! logs are so short that followers need snapshots. One seed in thirteen has six to nine nodes, some of
 //! them replicants; the others have three to five core nodes.
-//! Two seeds in eleven begin at feature level 1, and one of them is raised during the faults.
 //!
 //! [`run_permanent_fault`] has one fault that does not heal instead, beside random moves and delays.
 //!

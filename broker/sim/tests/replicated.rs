@@ -107,12 +107,6 @@ fn sessions_survive_the_loss_of_a_zone_in_part_0() {
     assert!(suspensions > 0 || count < COVERING_SEEDS / 16);
 }
 
-/// In this seed, a cluster at feature level 1 forgets an isolated leader, which later leads its partition again.
-#[test]
-fn a_forgotten_leader_gets_the_messages_that_were_on_its_link() {
-    assert_eq!(run_zone_loss(115_503_529, false).violation, None);
-}
-
 /// By default this runs an eighth of the seeds, and at least one for each fault.
 fn permanent_part(part: u64) {
     let seeds = selected().unwrap_or_else(|| 0..(default_seeds().end / 8).max(9));

@@ -12,7 +12,6 @@ use wire_message::Instant;
 use super::context::{
     Context, FAILOVER_TIMEOUT, PARTITIONS, REPLICAS, VOTERS_MAX, label, machine_index,
 };
-use super::defect::ReplicatedDefect;
 use super::moves::{random_move, random_suspension};
 use super::network::{Network, Process};
 
@@ -58,9 +57,7 @@ impl Consensus {
         );
         let mut map = map.expect("the sizes are valid");
         log_map(&map, None, context);
-        if !context.injects(ReplicatedDefect::WillUpdatesLost) {
-            map.raise_level(context.level);
-        }
+        map.raise_level(FeatureLevel::LATEST);
         Self {
             maps: vec![Arc::new(map)],
             cut_until: vec![Instant::ZERO; machines],
@@ -174,17 +171,6 @@ impl Consensus {
                 ));
                 self.leader = Some((candidate, Controller::new(FAILOVER_TIMEOUT, now)));
             }
-        }
-        if context.raises_level
-            && context.has_faults
-            && self.leader.is_some()
-            && context.rng.chance(30)
-        {
-            context.log(format_args!("the feature level is raised"));
-            context.raises_level = false;
-            let mut map = PartitionMap::clone(self.map());
-            map.raise_level(FeatureLevel::LATEST);
-            self.maps.push(Arc::new(map));
         }
         let map = Arc::clone(self.map());
         let Some((_, controller)) = &mut self.leader else {

@@ -3,7 +3,7 @@
 use core::fmt::Arguments;
 use core::time::Duration;
 
-use cluster_link::{FeatureLevel, NodeId};
+use cluster_link::NodeId;
 use shard_engine::CommitSettings;
 use store_memory::Rng;
 use wire_message::{Instant, Qos};
@@ -126,11 +126,6 @@ pub(super) struct Context {
     pub(super) permanent: Option<PermanentFault>,
     /// The machines that it hits.
     pub(super) faulty: Vec<usize>,
-    /// The feature level of the first map.
-    pub(super) level: FeatureLevel,
-    /// The highest level that the nodes support. At the first, all pairs of shards have a channel.
-    pub(super) supported_level: FeatureLevel,
-    pub(super) raises_level: bool,
     pub(super) commit: CommitSettings,
     /// With zero, the ordinary clients have wills; otherwise the devices do.
     pub(super) will_grace_s: u32,
@@ -184,17 +179,6 @@ impl Context {
             has_faults: false,
             permanent: None,
             faulty: Vec::new(),
-            level: if seed % 11 < 9 {
-                FeatureLevel::LATEST
-            } else {
-                FeatureLevel::FIRST
-            },
-            supported_level: if seed % 11 == 9 {
-                FeatureLevel::FIRST
-            } else {
-                FeatureLevel::LATEST
-            },
-            raises_level: seed % 11 == 10,
             commit: commit_settings(seed),
             will_grace_s: if seed.is_multiple_of(3) { 4 } else { 0 },
             qos_max: if seed.is_multiple_of(3) {

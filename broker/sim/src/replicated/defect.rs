@@ -57,7 +57,7 @@ pub enum ReplicatedDefect {
     WillGraceIgnored,
     /// A new leader does not load wills.
     WillLost,
-    /// Wills are neither copied to partitions nor withdrawn there.
+    /// A new leader does not load the copies of clean sessions' wills.
     WillUpdatesLost,
 }
 
@@ -181,6 +181,9 @@ impl ReplicatedDefect {
                 page.sessions.retain(|it| !it.subscriptions.is_empty());
             }
             (Self::StreamRecordLost, Answer::Stream(page)) => _ = page.records.pop(),
+            (Self::WillUpdatesLost, Answer::Delayed(page)) => {
+                page.messages.retain(|it| it.key.due != Due::OnNodeLoss);
+            }
             (_, Answer::Sessions(page)) => {
                 for session in &mut page.sessions {
                     self.corrupt_session(session);

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use cluster_link::FeatureLevel;
 use shard_replication::{Endpoint, Member};
 use wire_message::{Instant, ShardId};
 
@@ -28,8 +27,6 @@ pub(super) enum Loss {
 pub(super) struct Process {
     pub(super) member: Member,
     pub(super) shards: u8,
-    /// The highest level that it supports.
-    pub(super) level: FeatureLevel,
 }
 
 impl Process {

@@ -4,7 +4,6 @@
 
 use core::time::Duration;
 
-use cluster_link::FeatureLevel;
 use shard_replication::Member;
 use store_model::Family;
 use wire_client::{Client, Event, Settings};
@@ -54,9 +53,7 @@ struct Connection {
 
 impl Roaming {
     pub(super) fn new(context: &Context) -> Self {
-        let has_devices = context.will_grace_s > 0
-            && context.permanent.is_none()
-            && context.level >= FeatureLevel::WILL_UPDATES;
+        let has_devices = context.will_grace_s > 0 && context.permanent.is_none();
         let device = |number| Device {
             name: format!("$status/{number}"),
             connection: None,

@@ -99,7 +99,6 @@ impl World {
             process: Process {
                 member: *member,
                 shards: context.rng.pick(&shards),
-                level: context.supported_level,
             },
             persisted: Persisted::default(),
             start_at: Instant::ZERO,

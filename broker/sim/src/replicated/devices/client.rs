@@ -2,8 +2,6 @@
 
 use core::time::Duration;
 
-use cluster_link::FeatureLevel;
-use cluster_link::link::Epoch;
 use shard_replication::{Leader, Member, PartitionId, PartitionMap};
 use wire_client::{Client, Event, Settings, State};
 use wire_message::{Instant, Qos, TopicRef};
@@ -91,32 +89,12 @@ struct Connection {
     must_confirm: bool,
     /// Whether it has had a DISCONNECT with 0x8E.
     is_taken_over: bool,
-    /// The epoch at CONNECT, if its will is not copied until the feature level rises.
-    uncopied_since: Option<Epoch>,
-    /// When its node last led a partition that it led in that epoch.
-    led_until: Option<Instant>,
     unsent: Vec<u8>,
 }
 
 impl Connection {
     const fn socket(&self) -> ConnectionId {
         ConnectionId(FIRST_CONNECTION_ID + self.will)
-    }
-
-    /// Whether its will was copied late, by a node that has just lost its partitions and so cannot rule out that it was marked as failed.
-    fn may_be_evicted(&self, now: Instant) -> bool {
-        let is_recent = |at| at < now && now <= at + FAILOVER_TIMEOUT * 2;
-        self.is_taken_over && self.led_until.is_some_and(is_recent)
-    }
-
-    fn observe(&mut self, map: &PartitionMap, now: Instant) {
-        if let Some(epoch) = self.uncopied_since
-            && map
-                .first_appointment(self.node.node)
-                .is_some_and(|it| it <= epoch)
-        {
-            self.led_until = Some(now);
-        }
     }
 }
 
@@ -193,7 +171,7 @@ impl Device {
         let now = context.now;
         let Some(mut connection) = self.connection.take() else {
             if self.act_at.is_some_and(|at| now >= at) {
-                self.connect(nodes, map, oracle, context);
+                self.connect(nodes, oracle, context);
             }
             return Ok(());
         };
@@ -204,7 +182,6 @@ impl Device {
             }
             return self.disconnected(&connection, oracle, context);
         };
-        connection.observe(map, now);
         let (bytes, has_ended) = node.machine.take(connection.socket());
         if !bytes.is_empty() {
             let mut events = Vec::new();
@@ -223,7 +200,6 @@ impl Device {
         }
         if self.role == Role::Leaving
             && context.has_faults
-            && context.level >= FeatureLevel::WILL_UPDATES
             && connection.is_confirmed
             && self.leader_in(map) != connection.leader
         {
@@ -304,7 +280,6 @@ impl Device {
     fn connect(
         &mut self,
         nodes: &mut [Option<Node>],
-        map: &PartitionMap,
         oracle: &mut WillOracle,
         context: &mut Context,
     ) {
@@ -335,8 +310,6 @@ impl Device {
             is_confirmed: false,
             must_confirm: true,
             is_taken_over: false,
-            uncopied_since: context.raises_level.then(|| map.epoch()),
-            led_until: None,
             unsent: Vec::new(),
         };
         let (number, will) = (self.number, connection.will);
@@ -452,25 +425,22 @@ impl Device {
         context: &mut Context,
     ) -> Checked {
         let (number, will) = (self.number, connection.will);
-        let has_updates = context.level >= FeatureLevel::WILL_UPDATES;
         context.log(format_args!("d{number} is disconnected"));
         self.protocol.connection_lost();
         self.act_at = Some(context.after(1, 150));
         oracle.set(will, Outcome::Ended, context);
         if let Role::Clean(machine) = self.role {
-            if connection.is_confirmed && has_updates {
+            if connection.is_confirmed {
                 oracle.set(will, Outcome::Gone, context);
                 context.stats.clean_wills += 1;
             }
             let is_healthy = context.has_healthy_majority() && !context.faulty.contains(&machine);
-            return ensure(
-                !is_healthy || connection.may_be_evicted(context.now),
-                "presence",
-                || format!("d{number} is evicted from a healthy node"),
-            );
+            return ensure(!is_healthy, "presence", || {
+                format!("d{number} is evicted from a healthy node")
+            });
         }
         // A proxy that cannot tell the leader why it closed leaves an ordinary takeover, which publishes the will.
-        let is_reported = context.permanent.is_some() && has_updates;
+        let is_reported = context.permanent.is_some();
         let is_at_leader = connection
             .leader
             .is_some_and(|it| it.member == connection.node);

@@ -1,5 +1,6 @@
 //! Opens, feeds, flushes and closes the replication channels and forwarding links of a node.
 
+use cluster_link::FeatureLevel;
 use shard_engine::InboundLinkKey;
 use shard_replication::Mesh;
 use wire_message::{Instant, ShardId};
@@ -25,8 +26,7 @@ impl Node {
     }
 
     fn mesh(&self, other: Process) -> Mesh {
-        let level = self.process.level.min(other.level);
-        Mesh::new(self.shards.len(), other.shards.into(), level)
+        Mesh::new(self.shards.len(), other.shards.into(), FeatureLevel::LATEST)
     }
 
     /// Opens missing connections. Some attempts fail, so that they open in any order.
