@@ -328,11 +328,15 @@ cluster() {
     esac
 }
 
-# Three nodes of the previous release are upgraded one at a time, under audited load.
+# Three nodes of the previous release are upgraded one at a time, under audited load. With --all, an earlier release is refused.
 upgrade() {
     build_programs
     # The previous release is built with the profile of the tests, so latency is not judged.
     env --unset SKEIN_TEST_TIMING scripts/test-cluster --upgrade
+    [ "$tier" = all ] || return 0
+    local refused
+    refused=$(scripts/previous-release --refused)
+    REFUSED_SKEIN=$refused pytest "$E2E/refused_release.py"
 }
 
 # Kills the broker under load, then audits what it acknowledged. Later tiers also simulate power failures.

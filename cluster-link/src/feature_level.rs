@@ -1,4 +1,6 @@
-//! Feature levels: which frames, records and rules the nodes of a cluster may use with each other.
+//! The version rule: a release runs beside the previous one, and opens the data of all.
+//!
+//! A frame, record, key or request that the previous release cannot read needs the next feature level.
 
 use core::fmt;
 
@@ -7,49 +9,22 @@ use crate::membership::{Profile, Reader};
 const VERSION_TAG: &str = "version=";
 const LEVEL_TAG: &str = "level=";
 
+/// The major and minor version of the previous release. Nodes of earlier ones are refused.
+const PREVIOUS: [u32; 2] = [0, 6];
+
 /// A version of everything that nodes exchange or replicate. A cluster uses one that all its nodes support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FeatureLevel(pub u16);
 
 impl FeatureLevel {
-    /// Skein 0.3.0, which announces no level. Code that only this level needs has the comment `Level 1 only`.
+    /// The level of stored data that names none.
     pub const FIRST: Self = Self(1);
 
-    /// The consensus log holds the changes of the partition map, instead of the commands that cause them.
-    pub const MAP_DELTAS: Self = Self(2);
-    /// A partition with too few live replicas gets another at once, and a leader can resign.
-    pub const SELF_HEALING: Self = Self(2);
-    /// The partition map knows the number of shards of each node, and balances by it.
-    pub const SHARD_BALANCE: Self = Self(2);
-    /// Copies and withdrawals of wills are addressed to partitions, and proxies report why a connection ends.
-    pub const WILL_UPDATES: Self = Self(2);
-    /// A proxy tells the leader the address of the listener that has accepted the connection.
-    pub const PROXY_ADDRESS: Self = Self(2);
-    /// A large message for several partitions is sent and stored apart from their entries, which link to it.
-    pub const BODY_POOL: Self = Self(2);
-    /// Two nodes that both support this level have channels only between shards that can share a partition.
-    pub const SPARSE_CHANNELS: Self = Self(2);
-
-    /// A queue moves its exhausted messages to a dead-letter queue, with the stream frames `Append` and `Settle`.
-    pub const DEAD_LETTER_QUEUES: Self = Self(2);
-
-    /// Streams have stored metadata, epochs and a topic index, and their leaders take commands.
-    pub const STREAM_METADATA: Self = Self(2);
-
-    /// Topics and client IDs may have control characters, and proxies forward packets with wrong flags.
-    pub const LENIENT_PACKETS: Self = Self(3);
-
-    /// Nodes announce which partitions subscribe to a filter, so a partition without a leader stops no other.
-    pub const PARTITION_MARKS: Self = Self(3);
-
-    /// Two nodes that both support this level compress their heartbeats and other consensus requests.
-    pub const COMPRESSED_REQUESTS: Self = Self(3);
-
-    /// There may be more than 500,000 built-in ACL rules and 10,000 bans.
-    pub const LARGE_ACCESS_TABLES: Self = Self(3);
+    /// The lowest level at which this version serves clients: that of the previous release. A stored map is raised to it first.
+    pub const OLDEST: Self = Self(3);
 
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::PARTITION_MARKS;
+    pub const LATEST: Self = Self(3);
 }
 
 impl Default for FeatureLevel {
@@ -73,32 +48,91 @@ pub struct Release {
     pub level: FeatureLevel,
 }
 
+/// Why a node is refused, with the way to upgrade.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TooOld {
+    /// It is older than the previous release.
+    #[error(
+        "it runs {}, and this node runs Skein {own}, which needs {previous} or later on all nodes: \
+         upgrade the running cluster to {previous} first, or stop all nodes and upgrade them together",
+        other.as_ref().map_or("a Skein that announces no version".into(), |it| format!("Skein {it}")),
+        previous = format!("{}.{}.0", PREVIOUS[0], PREVIOUS[1]),
+    )]
+    Release {
+        /// This node's version.
+        own: Box<str>,
+        /// The other node's version.
+        other: Option<Box<str>>,
+    },
+    /// It does not support the cluster's level.
+    #[error(
+        "it runs Skein {} up to feature level {}, and this node runs Skein {own} at level {needed}: \
+         upgrade it, or remove its `cluster.max_feature_level`",
+        other.version, other.level,
+    )]
+    Level {
+        /// This node's version.
+        own: Box<str>,
+        /// What the other node announces.
+        other: Release,
+        /// The level of this node's cluster.
+        needed: FeatureLevel,
+    },
+}
+
 impl Release {
+    /// Maximum length of a node's name. Full: the configuration is refused, because the profile would have no room for the tags.
+    pub const NAME_BYTES_MAX: usize = 210;
+
     /// The release that a profile announces.
     #[must_use]
-    pub fn of(profile: &Profile) -> Self {
+    pub fn of(profile: &Profile) -> Option<Self> {
         let tag = |key: &str| profile.tags.iter().find_map(|tag| tag.strip_prefix(key));
-        let level = tag(LEVEL_TAG).and_then(|level| level.parse().ok());
-        // Level 1 only: 0.3.0 has no tags.
-        Self {
-            version: tag(VERSION_TAG).unwrap_or("0.3.0").into(),
-            level: level.map_or(FeatureLevel::FIRST, FeatureLevel),
-        }
+        Some(Self {
+            version: tag(VERSION_TAG)?.into(),
+            level: FeatureLevel(tag(LEVEL_TAG)?.parse().ok()?),
+        })
     }
 
-    /// Adds the tags to a profile. If the node's name leaves no room for them, it passes for 0.3.0.
+    /// Adds the tags to a profile.
     pub fn announce(&self, profile: &mut Profile) {
         let mut tags = profile.tags.to_vec();
         tags.push(format!("{VERSION_TAG}{}", self.version).into());
         tags.push(format!("{LEVEL_TAG}{}", self.level).into());
-        let untagged = core::mem::replace(&mut profile.tags, tags.into());
-        if profile.check().is_err() {
-            profile.tags = untagged;
+        profile.tags = tags.into();
+    }
+
+    /// Checks that a node of this release, in a cluster at the level `needed`, can run beside `other`.
+    ///
+    /// # Errors
+    ///
+    /// [`TooOld`].
+    pub fn admit(&self, other: Option<&Self>, needed: FeatureLevel) -> Result<(), TooOld> {
+        let own = self.version.clone();
+        match other.filter(|it| !it.is_before_previous()) {
+            Some(other) if other.level >= needed => Ok(()),
+            Some(other) => Err(TooOld::Level {
+                own,
+                other: other.clone(),
+                needed,
+            }),
+            None => Err(TooOld::Release {
+                own,
+                other: other.map(|it| it.version.clone()),
+            }),
         }
+    }
+
+    fn is_before_previous(&self) -> bool {
+        let numbers = self
+            .version
+            .split('.')
+            .map_while(|it| it.parse::<u32>().ok());
+        numbers.lt(PREVIOUS)
     }
 }
 
-/// The levels that a node states in a handshake. The default is what 0.3.0 means by stating none.
+/// The levels that a node states in a handshake.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Levels {
     /// The highest that the node supports.
@@ -113,7 +147,7 @@ pub enum LevelMismatch {
     /// The other node is too old.
     #[error(
         "this cluster uses feature level {needed}, and the other node supports only level {supported}: \
-         upgrade it, or raise its `cluster.max_feature_level`"
+         upgrade it, or remove its `cluster.max_feature_level`"
     )]
     Other {
         /// The level of this node's cluster.
@@ -124,7 +158,7 @@ pub enum LevelMismatch {
     /// This node is too old.
     #[error(
         "the cluster uses feature level {needed}, and this node supports only level {supported}: \
-         upgrade it, or raise its `cluster.max_feature_level`"
+         upgrade it, or remove its `cluster.max_feature_level`"
     )]
     Own {
         /// The level of the cluster.
@@ -179,10 +213,9 @@ mod tests {
 
     #[test]
     fn a_node_must_support_the_level_that_the_other_uses() {
-        assert_eq!(levels(2, 1).check(Levels::default()), Ok(()));
-        assert_eq!(levels(2, 1).check(levels(3, 2)), Ok(()));
-        let (needed, supported) = (FeatureLevel(3), FeatureLevel(2));
-        let (old, new) = (levels(2, 2), levels(3, 3));
+        assert_eq!(levels(3, 3).check(levels(4, 3)), Ok(()));
+        let (needed, supported) = (FeatureLevel(4), FeatureLevel(3));
+        let (old, new) = (levels(3, 3), levels(4, 4));
         assert_eq!(
             old.check(new),
             Err(LevelMismatch::Own { needed, supported })
@@ -201,20 +234,56 @@ mod tests {
         assert_eq!(Levels::read(&mut Reader(&bytes)), Some(levels(3, 2)));
     }
 
+    fn release(version: &str, level: u16) -> Release {
+        Release {
+            version: version.into(),
+            level: FeatureLevel(level),
+        }
+    }
+
     #[test]
-    fn a_release_is_announced_if_the_name_leaves_room() {
-        let release = Release {
-            version: "0.4.0".into(),
-            level: FeatureLevel(2),
+    fn the_longest_name_leaves_room_for_this_release() {
+        let own = release(env!("CARGO_PKG_VERSION"), FeatureLevel::LATEST.0);
+        let name = "n".repeat(Release::NAME_BYTES_MAX);
+        let mut profile = Profile::new(&name, ([127, 0, 0, 1], 1).into());
+        assert_eq!(Release::of(&profile), None);
+        own.announce(&mut profile);
+        profile.check().unwrap();
+        assert_eq!(Release::of(&profile), Some(own));
+    }
+
+    #[test]
+    fn the_tags_keep_their_text() {
+        let mut profile = Profile::new("n", ([127, 0, 0, 1], 1).into());
+        release("0.6.0", 3).announce(&mut profile);
+        assert_eq!(profile.tags.join(" "), "version=0.6.0 level=3");
+    }
+
+    #[test]
+    fn the_previous_release_and_later_ones_are_admitted() {
+        for version in ["0.6.0", "0.6.12", "0.7.0-rc.1", "0.10.0", "1.0.0"] {
+            let other = release(version, 3);
+            let admitted = release("0.7.0", 4).admit(Some(&other), FeatureLevel(3));
+            assert_eq!(admitted, Ok(()), "{version}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_names_both_versions_and_the_way_to_upgrade() {
+        let refusal = |other: Option<Release>, needed| {
+            let admitted = release("0.7.0", 4).admit(other.as_ref(), FeatureLevel(needed));
+            admitted.unwrap_err().to_string()
         };
-        let announced = |name_bytes| {
-            let mut profile = Profile::new(&"n".repeat(name_bytes), ([127, 0, 0, 1], 1).into());
-            release.announce(&mut profile);
-            profile.check().unwrap();
-            profile
-        };
-        assert_eq!(announced(210).tags.join(" "), "version=0.4.0 level=2");
-        assert_eq!(Release::of(&announced(210)), release);
-        assert_eq!(Release::of(&announced(232)).level, FeatureLevel::FIRST);
+        assert_eq!(
+            refusal(Some(release("0.5.0", 3)), 3),
+            "it runs Skein 0.5.0, and this node runs Skein 0.7.0, which needs 0.6.0 or later on all nodes: \
+             upgrade the running cluster to 0.6.0 first, or stop all nodes and upgrade them together"
+        );
+        assert!(refusal(None, 3).starts_with("it runs a Skein that announces no version, and"));
+        assert_eq!(
+            refusal(Some(release("0.6.0", 3)), 4),
+            "it runs Skein 0.6.0 up to feature level 3, and this node runs Skein 0.7.0 at level 4: \
+             upgrade it, or remove its `cluster.max_feature_level`"
+        );
     }
 }

@@ -16,7 +16,7 @@ mod node_id;
 mod peer;
 
 pub use claim_map::ClaimMap;
-pub use feature_level::{FeatureLevel, LevelMismatch, Levels, Release};
+pub use feature_level::{FeatureLevel, LevelMismatch, Levels, Release, TooOld};
 pub use key_file::{KeyFile, KeyFileError};
 pub use node_id::NodeId;
 pub use peer::{PEERS_MAX, Peer, PeerSet};

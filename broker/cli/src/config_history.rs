@@ -47,11 +47,8 @@ pub(crate) fn rollback(
     json: bool,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
-    let mut body = json!({"version": version, "dry_run": is_dry_run});
-    // Only if set, because a broker of an older release refuses unknown fields.
-    if includes_accounts {
-        body["include_accounts"] = true.into();
-    }
+    let body =
+        json!({"version": version, "dry_run": is_dry_run, "include_accounts": includes_accounts});
     let response = broker.request("POST", "/api/v5/config/rollback", &body.to_string())?;
     Ok(report(&response, json, out)?)
 }

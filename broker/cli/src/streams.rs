@@ -61,19 +61,13 @@ pub fn queues(
             body["max_deliveries"] = json!(queue.max_deliveries);
             body["dead_letter_topic"] = json!(queue.dead_letter_topic);
             body["is_ordered"] = json!(queue.ordered);
-            // Nulls are left out, because a broker of 0.3.0 refuses unknown fields.
-            let delivery = [
-                ("ack_timeout", json!(queue.ack_timeout)),
-                ("prefetch", json!(queue.prefetch)),
-                ("retry_delay", json!(queue.retry_delay)),
-                ("max_retry_delay", json!(queue.max_retry_delay)),
-                ("overflow", json!(queue.overflow)),
-                ("dead_letter_ttl", json!(queue.dead_letter_ttl)),
-                ("max_dead_letter_bytes", json!(queue.max_dead_letter_bytes)),
-            ];
-            for (name, value) in delivery.into_iter().filter(|(_, it)| !it.is_null()) {
-                body[name] = value;
-            }
+            body["ack_timeout"] = json!(queue.ack_timeout);
+            body["prefetch"] = json!(queue.prefetch);
+            body["retry_delay"] = json!(queue.retry_delay);
+            body["max_retry_delay"] = json!(queue.max_retry_delay);
+            body["overflow"] = json!(queue.overflow);
+            body["dead_letter_ttl"] = json!(queue.dead_letter_ttl);
+            body["max_dead_letter_bytes"] = json!(queue.max_dead_letter_bytes);
             run.declare(
                 &queue.stream.target,
                 &body,

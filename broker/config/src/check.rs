@@ -4,6 +4,7 @@ mod access;
 mod operating;
 mod transport;
 
+use cluster_link::Release;
 use regex::Regex;
 use wire_message::{FilterRef, TopicRef};
 
@@ -97,11 +98,18 @@ impl Findings<'_> {
     }
 }
 
-/// Checks that the node name is a valid topic level, because it appears in `$SYS` topics.
+/// Checks that the node name is a valid topic level, because it appears in `$SYS` topics, and that gossip can carry it.
 fn node_name(config: &Config, findings: &mut Findings<'_>) {
     let name = &config.node.name;
     if name.is_empty() || name.contains('/') || TopicRef::new(name).is_err() {
         findings.add("node.name", "must be a word without `/`, `+` and `#`");
+    }
+    let most = Release::NAME_BYTES_MAX;
+    if name.len() > most && !config.cluster.key_file.is_empty() {
+        findings.add(
+            "node.name",
+            &format!("must not be longer than {most} bytes in a cluster"),
+        );
     }
 }
 

@@ -211,6 +211,10 @@ fn requests_to_a_node_match_their_samples() {
         "heartbeat": {
             "registration": registration(), "store_failed": true, "unreachable": [node(3)],
             "stopping": true, "release_rate": 5,
+            "health": {
+                "stalls": {"store_ms": 6, "commit_ms": 7}, "map_version": 8, "wall_ms": 9,
+                "is_flapping": true, "lossy_paths": 10,
+            },
         },
     });
     let requests = [

@@ -20,7 +20,7 @@ pub trait Host: Send + Sync + 'static {
     /// The other nodes; `None` if this node has left the cluster. A member that is not listed is removed from the group.
     fn peers(&self) -> Option<Vec<Peer>>;
 
-    /// The highest feature level that this node or another supports. It is the first level for one that is down or unknown.
+    /// The highest feature level that this node or another supports. It is [`FeatureLevel::OLDEST`] for one that is down or unknown.
     fn supported_level(&self, node: &str) -> FeatureLevel;
 
     /// Whether this node is being evacuated. It gives up its vote meanwhile.

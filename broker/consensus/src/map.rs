@@ -78,7 +78,7 @@ pub(crate) enum MapChange {
     Create(CommittedMap),
     /// What the controller has decided.
     Delta(MapDelta),
-    /// Level 1 only: the commands, from which each member derives the next map.
+    /// Only in stored logs of level 1: the commands, from which each member derives the next map.
     Update {
         base: Version,
         commands: Vec<Command>,
@@ -87,21 +87,18 @@ pub(crate) enum MapChange {
 
 impl MapChange {
     /// One entry with those of `commands` that `map` accepts; `None` if there are none.
-    pub(crate) fn batch(map: &PartitionMap, mut commands: Vec<Command>) -> Option<Self> {
+    pub(crate) fn batch(map: &PartitionMap, commands: Vec<Command>) -> Option<Self> {
         let mut scratch = None;
-        commands.retain(|command| {
-            let scratch = scratch.get_or_insert_with(|| map.clone());
+        for command in commands {
+            let next = scratch.get_or_insert_with(|| map.clone());
             // The proposer may not know yet that the node is back.
-            let removes_live_node =
-                matches!(command, Command::Remove(node) | Command::Abandon(node) if scratch.live_node(*node).is_some());
-            !removes_live_node && scratch.apply(command.clone()).is_ok()
-        });
-        let next = scratch.filter(|_| !commands.is_empty())?;
-        // Level 1 only.
-        if map.level() < FeatureLevel::MAP_DELTAS {
-            let base = map.version();
-            return Some(Self::Update { base, commands });
+            if !matches!(command, Command::Remove(node) | Command::Abandon(node) if next.live_node(node).is_some())
+            {
+                // A rejected command changes nothing.
+                _ = next.apply(command);
+            }
         }
+        let next = scratch.filter(|it| it.version() > map.version())?;
         Some(Self::Delta(next.delta_since(map)))
     }
 

@@ -33,7 +33,7 @@ struct Net {
     draining: BTreeSet<String>,
     /// These have left the cluster, and still run.
     left: BTreeSet<String>,
-    /// The others support only the first feature level.
+    /// These support [`map::NEXT`], and the others only the oldest feature level.
     upgraded: BTreeSet<String>,
     /// How much longer each reply takes.
     delay: Duration,
@@ -66,9 +66,9 @@ impl Host for Link {
     fn supported_level(&self, node: &str) -> FeatureLevel {
         let net = self.0.lock().expect("no test has panicked");
         if net.upgraded.contains(node) && net.reach(&self.1, node).is_some() {
-            FeatureLevel::LATEST
+            map::NEXT
         } else {
-            FeatureLevel::FIRST
+            FeatureLevel::OLDEST
         }
     }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use broker_consensus::{CommittedMap, MapId, MapSettings, Report};
 use cluster_link::{FeatureLevel, NodeId};
 use shard_replication::{
-    Command, Exclusion, Heartbeat, Incarnation, Member, Registration, Version,
+    Command, Exclusion, Health, Heartbeat, Incarnation, Member, Registration, Version,
 };
 use tokio::time::sleep;
 
@@ -19,6 +19,9 @@ const C: &str = "cccccccccccccccccccccccccccccccc";
 const D: &str = "dddddddddddddddddddddddddddddddd";
 /// This node has 60 shards, and no configured number of partitions.
 const LARGE: &str = "ffffffffffffffffffffffffffffffff";
+
+/// The level of a later release.
+pub(crate) const NEXT: FeatureLevel = FeatureLevel(FeatureLevel::OLDEST.0 + 1);
 
 /// Nodes that are named by a node ID replicate sessions.
 pub(crate) fn settings(name: &str) -> Option<MapSettings> {
@@ -50,7 +53,10 @@ fn report(name: &str, follows: Option<MapId>, proposals: Vec<Command>) -> Report
         registration,
         store_failed: false,
         stopping: false,
-        health: None,
+        health: Health {
+            map_version: Some(Version(u64::MAX)),
+            ..Health::default()
+        },
         release_rate: 0,
         unreachable: BTreeSet::new(),
     };
@@ -232,10 +238,7 @@ async fn a_group_with_a_map_takes_the_older_configuration_of_a_newcomer() {
 
 #[tokio::test(start_paused = true)]
 async fn a_new_map_has_the_level_of_its_oldest_founder() {
-    for (upgraded, level) in [
-        (&[A][..], FeatureLevel::FIRST),
-        (&[A, B], FeatureLevel::LATEST),
-    ] {
+    for (upgraded, level) in [(&[A][..], FeatureLevel::OLDEST), (&[A, B], NEXT)] {
         let cluster = Cluster::of(&[A, B]).await;
         cluster.upgrade(upgraded);
         cluster.beat(&[A, B], None).await;
@@ -244,13 +247,10 @@ async fn a_new_map_has_the_level_of_its_oldest_founder() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_partition_count_follows_the_shards_from_level_2_on() {
-    for (upgraded, count) in [(&[][..], 256), (&[LARGE], 2048)] {
-        let cluster = Cluster::of(&[LARGE]).await;
-        cluster.upgrade(upgraded);
-        cluster.beat(&[LARGE], None).await;
-        assert_eq!(cluster.map(LARGE).unwrap().map.partition_count(), count);
-    }
+async fn the_partition_count_follows_the_shards() {
+    let cluster = Cluster::of(&[LARGE]).await;
+    cluster.beat(&[LARGE], None).await;
+    assert_eq!(cluster.map(LARGE).unwrap().map.partition_count(), 2048);
 }
 
 #[tokio::test(start_paused = true)]
@@ -262,11 +262,11 @@ async fn the_level_rises_only_when_every_node_is_up_and_supports_it() {
         cluster.map(A).unwrap().map.level()
     };
     cluster.upgrade(&[A, B]);
-    assert_eq!(level_after(&[A, B, C]).await, FeatureLevel::FIRST);
+    assert_eq!(level_after(&[A, B, C]).await, FeatureLevel::OLDEST);
     cluster.stop(C).await;
     assert_eq!(
         level_after(&[A, B]).await,
-        FeatureLevel::FIRST,
+        FeatureLevel::OLDEST,
         "a node is down"
     );
     cluster.start(D).await;
@@ -274,18 +274,15 @@ async fn the_level_rises_only_when_every_node_is_up_and_supports_it() {
     cluster.start(C).await;
     assert_eq!(
         level_after(&[A, B, C]).await,
-        FeatureLevel::FIRST,
+        FeatureLevel::OLDEST,
         "an old node is joining"
     );
     for file in ["log.json", "state.json"].map(|it| cluster.file(A, it)) {
-        assert!(
-            file.starts_with(r#"{"format":1,"#) && !file.contains("level"),
-            "{file}"
-        );
+        assert!(file.starts_with(r#"{"format":3,"#), "{file}");
     }
     cluster.upgrade(&[D]);
-    assert_eq!(level_after(&[A, B, C]).await, FeatureLevel::LATEST);
-    assert!(cluster.file(A, "state.json").starts_with(r#"{"format":3,"#));
+    assert_eq!(level_after(&[A, B, C]).await, NEXT);
+    assert!(cluster.file(A, "state.json").starts_with(r#"{"format":4,"#));
 }
 
 #[tokio::test(start_paused = true)]
@@ -298,13 +295,12 @@ async fn a_node_that_leaves_keeps_the_level_of_its_cluster() {
     Box::pin(cluster.node(A).secede(false)).await.unwrap();
     cluster.beat(&[A], None).await;
     assert_eq!(cluster.node(A).overview().leader.as_deref(), Some(A));
-    assert_eq!(cluster.map(A).unwrap().map.level(), FeatureLevel::FIRST);
+    assert_eq!(cluster.map(A).unwrap().map.level(), FeatureLevel::OLDEST);
 }
 
 #[tokio::test(start_paused = true)]
-async fn at_the_second_level_the_log_holds_decisions_instead_of_commands() {
+async fn the_log_holds_decisions_instead_of_commands() {
     let cluster = Cluster::of(&[A, B, C]).await;
-    cluster.upgrade(&[A, B, C, D]);
     cluster.beat(&[A, B, C], None).await;
     cluster.beat(&[A, B], None).await;
     let log = cluster.file(B, "log.json");

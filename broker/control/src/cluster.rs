@@ -242,7 +242,6 @@ impl Cluster {
         let routes = ticket_keys::start(&rpc, start.ticket_keys, routes);
         let routes = replica::routes(consensus.clone(), routes);
         tokio::spawn(acceptor::serve(listener, Arc::clone(&nodes), routes));
-        access.dynamic.follow_level(&nodes.own.level.subscribe());
         tokio::spawn(replication::run(
             replication_receiver,
             Arc::clone(&nodes),
@@ -383,12 +382,15 @@ async fn bind(start: &ClusterStart) -> Result<(TcpListener, UdpSocket, SocketAdd
 fn profile(start: &ClusterStart, address: SocketAddr) -> Profile {
     let mut profile = Profile::new(&start.name, address);
     profile.weight = scale_weight(start.weight);
-    let release = Release {
+    release(start).announce(&mut profile);
+    profile
+}
+
+fn release(start: &ClusterStart) -> Release {
+    Release {
         version: env!("CARGO_PKG_VERSION").into(),
         level: start.max_level.min(FeatureLevel::LATEST),
-    };
-    release.announce(&mut profile);
-    profile
+    }
 }
 
 /// Describes this node, and takes the TLS settings out of `start`.
@@ -399,7 +401,7 @@ fn local_node(start: &mut ClusterStart, profile: &Profile) -> LocalNode {
         node: start.node,
         run: start.run,
         address: profile.address,
-        level: LevelGate::new(Release::of(profile)),
+        level: LevelGate::new(release(start)),
         keys: start.keys.clone(),
         tls: Tls::new(start.tls.take()),
         replication: start.replication,

@@ -101,8 +101,6 @@ fn run(
         return Err(error + "\n" + &nodes.collect::<String>());
     }
     let (mut kinds, mut failures) = (KINDS.to_vec(), String::new());
-    // Versions up to 0.5.0 do not copy a damaged replica again.
-    kinds.retain(|kind| *kind != Kind::Damage || settings.other == settings.binary);
     for number in 0..kinds.len() {
         let at = rng.draw() % kinds.len() as u64;
         // The upgrade comes first, so that all other faults hit a cluster of two versions.

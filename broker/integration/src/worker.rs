@@ -143,8 +143,6 @@ fn readers<'a>(set: &'a RuleSet, source: &'a str) -> impl Iterator<Item = u32> +
 pub(crate) struct Worker {
     stream: Stream,
     runner: RuleRunner,
-    /// Whether republished topics may have control characters.
-    is_lenient: bool,
     inputs: VecDeque<Input>,
 }
 
@@ -153,7 +151,6 @@ impl Worker {
         Self {
             stream,
             runner: RuleRunner::new(usize::MAX, seed()),
-            is_lenient: false,
             inputs: VecDeque::new(),
         }
     }
@@ -201,13 +198,9 @@ impl Worker {
         let mut changes = shared.rule_sets.subscribe();
         let read = changes.wait_for(|sets| self.stream.has_reader(&sets.workers));
         let sets = RuleSets::clone(&*read.await.map_err(|_| STOPPING)?);
-        let broker = shared.broker.get().filter(|it| it.is_emqx_compatible());
-        // The feature level never falls, so it is not read again.
-        self.is_lenient = broker.is_some_and(|broker| {
-            let features = || broker.cluster().map(|it| it.features);
-            self.is_lenient || features().is_none_or(|it| it.has_lenient_packets())
-        });
-        self.runner.set_lenient(self.is_lenient);
+        let broker = shared.broker.get();
+        self.runner
+            .set_lenient(broker.is_some_and(broker_control::BrokerHandle::is_emqx_compatible));
         let (effects, is_blocked);
         ((effects, is_blocked), self) = blocking(move || Ok((self.run_some(&sets), self))).await?;
         shared.submit(&self.stream.name(), effects).await?;

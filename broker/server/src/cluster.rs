@@ -128,9 +128,7 @@ pub(crate) async fn until_joined(config: &Config, control: &Control) {
 /// See [`broker_control::set_aside_damaged_tables`].
 pub(crate) fn set_aside_damaged_database(config: &Config) -> std::io::Result<bool> {
     let data_dir = Path::new(&config.node.data_dir);
-    // Version 0.5.0 only knows the second.
-    let markers: [&Path; 2] = [&data_dir.join(COPYING), &data_dir.join(JOINING)];
-    broker_control::set_aside_damaged_tables(data_dir, &markers)
+    broker_control::set_aside_damaged_tables(data_dir, &data_dir.join(COPYING))
 }
 
 /// Whether this node has yet to replace a damaged table of users, bans or ACL rules.
@@ -258,7 +256,7 @@ impl Membership {
 /// node also increments it whenever a peer that it had removed returns.
 const INCARNATION_GAP: u64 = 1000;
 
-/// The file beside `node` that holds its line twice. Versions up to 0.5.0 would refuse a checksum in `node` itself.
+/// The file beside `node` that holds its line twice.
 const IDENTITY_COPY: &str = ".node";
 
 /// The stored identity, from its copy if the file is damaged.

@@ -4,7 +4,6 @@ mod accounts;
 mod changes;
 mod engine_settings;
 mod layers;
-mod new_keys;
 mod report;
 mod requests;
 mod restart;

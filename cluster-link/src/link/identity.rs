@@ -14,8 +14,8 @@ pub struct LinkIdentity {
     pub shard: u8,
     /// The node's shard count.
     pub shards: u16,
-    /// Its feature levels; `None` from 0.3.0.
-    pub levels: Option<Levels>,
+    /// Its feature levels.
+    pub levels: Levels,
 }
 
 impl LinkIdentity {
@@ -25,9 +25,7 @@ impl LinkIdentity {
         out.extend(self.run.to_be_bytes());
         out.push(self.shard);
         out.extend(self.shards.to_be_bytes());
-        if let Some(levels) = self.levels {
-            levels.write(out);
-        }
+        self.levels.write(out);
     }
 
     /// Decodes the message, ignoring fields from later versions; `None` if it is invalid.
@@ -39,7 +37,7 @@ impl LinkIdentity {
             run: u64::from_be_bytes(reader.array()?),
             shard: reader.byte()?,
             shards: u16::from_be_bytes(reader.array()?),
-            levels: Levels::read(&mut reader),
+            levels: Levels::read(&mut reader)?,
         };
         let is_valid = u16::from(identity.shard) < identity.shards && identity.shards <= 256;
         is_valid.then_some(identity)
@@ -57,7 +55,7 @@ mod tests {
             run: 9,
             shard: 3,
             shards: 4,
-            levels: None,
+            levels: Levels::default(),
         };
         let mut bytes = Vec::new();
         identity.write(&mut bytes);

@@ -16,8 +16,8 @@ pub struct Introduction {
     pub name: Box<str>,
     /// The latest link version that it speaks; 0 from a node before version 3.
     pub version: u16,
-    /// Its feature levels; `None` from 0.3.0.
-    pub levels: Option<Levels>,
+    /// Its feature levels. An introduction without them is still read, so that its node can be refused by name.
+    pub levels: Levels,
 }
 
 impl Introduction {
@@ -31,9 +31,7 @@ impl Introduction {
             out.extend(&text.as_bytes()[..length.into()]);
         }
         out.extend(self.version.to_be_bytes());
-        if let Some(levels) = self.levels {
-            levels.write(out);
-        }
+        self.levels.write(out);
     }
 
     /// Decodes the message, ignoring fields from later versions; `None` if it is invalid.
@@ -52,7 +50,7 @@ impl Introduction {
             cluster: text()?,
             name: text()?,
             version: reader.array().map_or(0, u16::from_be_bytes),
-            levels: Levels::read(&mut reader),
+            levels: Levels::read(&mut reader).unwrap_or_default(),
         })
     }
 }
@@ -65,7 +63,7 @@ mod tests {
     fn an_introduction_round_trips() {
         let introduction = Introduction {
             version: 3,
-            levels: None,
+            levels: Levels::default(),
             node: NodeId([7; 16]),
             has_left: true,
             cluster: "skein".into(),
@@ -73,7 +71,7 @@ mod tests {
         };
         let mut bytes = Vec::new();
         introduction.write(&mut bytes);
-        for end in 0..bytes.len() - 2 {
+        for end in 0..bytes.len() - 6 {
             assert_eq!(Introduction::read(&bytes[..end]), None);
         }
         bytes.push(1);

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use cluster_link::NodeId;
 use cluster_link::interest::{Delta, InterestEntry, Pattern, Repair, RepairRequest};
 use cluster_link::link::{
     Backlog, BarrierAck, BarrierRequest, CacheInvalidation, Change, ChangeLogs, Changes, Content,
@@ -11,6 +10,7 @@ use cluster_link::link::{
     Missing, PacketsPayload, Payload, Picked, PickedMember, Positions, Purpose, QueuePosition,
     Removed, Replicas, RetainedReplica, Rpc, Status, Target, Transmission,
 };
+use cluster_link::{FeatureLevel, Levels, NodeId};
 use wire_message::ShardId;
 
 /// An encodable message.
@@ -61,14 +61,17 @@ pub(crate) fn all() -> Vec<(&'static str, Sample)> {
                 run: 0x0102_0304,
                 shard: 3,
                 shards: 8,
-                levels: None,
+                levels: Levels {
+                    supported: FeatureLevel(3),
+                    active: FeatureLevel(3),
+                },
             }),
         ),
         (
             "introduction",
             Sample::Introduction(Introduction {
                 version: 0,
-                levels: None,
+                levels: Levels::default(),
                 node: NodeId([1; 16]),
                 has_left: true,
                 cluster: "skein".into(),

@@ -35,9 +35,8 @@ pub struct Heartbeat {
     /// The rate, in moves per second, at which the balancer may move leaders and replicas off this
     /// node without waiting for its periodic round. Zero disables that.
     pub release_rate: u16,
-    /// Level 1 only: 0.3.0 sends none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub health: Option<Health>,
+    /// What it measures about itself.
+    pub health: Health,
 }
 
 /// Why the controller keeps a running node out of the cluster.
@@ -103,9 +102,7 @@ impl Controller {
         let known = self.heartbeats.get(&member.node);
         let order = |it: &Heartbeat| (it.registration.member.incarnation, it.stopping);
         if known.is_none_or(|(_, it)| order(it) <= order(&heartbeat)) {
-            if let Some(health) = heartbeat.health {
-                self.monitor.record(member, health, now);
-            }
+            self.monitor.record(member, heartbeat.health, now);
             self.heartbeats.insert(member.node, (now, heartbeat));
         }
     }
@@ -128,9 +125,8 @@ impl Controller {
             }
         }
         for heartbeat in healthy {
-            let registration = heartbeat.registration.at_level(map.level());
-            if map.live_node(heartbeat.node()) != Some(&registration) {
-                out.push(Command::Register(registration));
+            if map.live_node(heartbeat.node()) != Some(&heartbeat.registration) {
+                out.push(Command::Register(heartbeat.registration.clone()));
             }
         }
         out.extend(self.suspension.poll(map, self.failover_timeout, now));
@@ -217,7 +213,7 @@ impl Controller {
                 is_empty(candidate),
                 broken.count(),
                 !map.is_live(candidate.registration.member),
-                candidate.health.map_or(0, |it| it.lossy_paths),
+                candidate.health.lossy_paths,
             )
         });
         let (mut connected, mut cut_off) = (Vec::<&Heartbeat>::new(), Vec::new());

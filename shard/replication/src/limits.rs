@@ -5,7 +5,7 @@ use core::time::Duration;
 /// Partitions of a map. Full: the map is not created.
 pub const PARTITIONS_MAX: u16 = 4096;
 
-/// The fewest partitions that a map gets unless the number is configured, and the default of 0.3.0.
+/// The fewest partitions that a map gets unless the number is configured.
 pub const PARTITIONS_AUTO_MIN: u16 = 256;
 
 /// Entries that a leader has appended and not committed. Full: further appends are refused.

@@ -30,13 +30,13 @@ use crate::limits::PARTITIONS_MAX;
 
 /// The state of the consensus group. The controller applies [`Command`]s to it, and replicates the [`MapDelta`].
 ///
-/// Level 1 only: every node applies the commands itself, so a changed rule must depend on [`Self::level`].
+/// A stored log of level 1 holds the commands, which each node replays. So a changed rule must not apply at that level.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct PartitionMap {
     version: Version,
     #[serde(with = "encoding::epoch")]
     epoch: Epoch,
-    /// Level 1 only: 0.3.0 has no such field.
+    /// A map of level 1 is stored without it.
     #[serde(
         default,
         skip_serializing_if = "encoding::level::is_first",
@@ -135,9 +135,6 @@ impl PartitionMap {
                 member: self.nodes[&id].registration.member,
                 epoch: self.epoch,
             });
-        }
-        for node in self.nodes.values_mut() {
-            node.registration = node.registration.at_level(level);
         }
         self.level = level;
     }
@@ -318,8 +315,7 @@ impl PartitionMap {
 
     fn resign(&mut self, id: PartitionId, leader: Leader) -> Result<(), MapError> {
         let partition = self.partition(id).ok_or(MapError::UnknownPartition(id))?;
-        // Level 1 only: the leader is replaced because it commits nothing.
-        if partition.leader != Some(leader) || self.level < FeatureLevel::SELF_HEALING {
+        if partition.leader != Some(leader) {
             return Err(MapError::Stale);
         }
         self.mark_failed(leader.member)?;

@@ -1,6 +1,5 @@
 //! Which shards of two nodes have a channel.
 
-use cluster_link::FeatureLevel;
 use wire_message::ShardId;
 
 /// The channels between this node and another.
@@ -14,17 +13,13 @@ pub struct Mesh {
 }
 
 impl Mesh {
-    /// `level` is the highest that both nodes support, whichever the cluster uses.
+    /// The channels between nodes with these numbers of shards.
     #[must_use]
-    pub fn new(local_shards: usize, remote_shards: usize, level: FeatureLevel) -> Self {
+    pub fn new(local_shards: usize, remote_shards: usize) -> Self {
         let remote_shards = remote_shards.max(1);
         let (mut stride, mut rest) = (remote_shards, local_shards);
         while rest > 0 {
             (stride, rest) = (rest, stride % rest);
-        }
-        // Level 1 only: 0.3.0 reports a node as unreachable unless all pairs of shards have a channel.
-        if level < FeatureLevel::SPARSE_CHANNELS {
-            stride = 1;
         }
         Self {
             remote_shards,
@@ -49,8 +44,8 @@ mod tests {
     use super::*;
     use crate::PartitionId;
 
-    fn pairs(local: u8, remote: u8, level: FeatureLevel) -> BTreeSet<(ShardId, ShardId)> {
-        let mesh = Mesh::new(local.into(), remote.into(), level);
+    fn pairs(local: u8, remote: u8) -> BTreeSet<(ShardId, ShardId)> {
+        let mesh = Mesh::new(local.into(), remote.into());
         let of_shard = |from| mesh.remotes(from).map(move |to| (from, to));
         (0..local).map(ShardId).flat_map(of_shard).collect()
     }
@@ -61,13 +56,8 @@ mod tests {
             for remote in 1..=16_u8 {
                 let owners = |it: PartitionId| (it.shard(local.into()), it.shard(remote.into()));
                 let sharing: BTreeSet<_> = (0..256).map(PartitionId).map(owners).collect();
-                assert_eq!(pairs(local, remote, FeatureLevel::LATEST), sharing);
+                assert_eq!(pairs(local, remote), sharing);
             }
         }
-    }
-
-    #[test]
-    fn a_node_of_level_1_gets_all_pairs() {
-        assert_eq!(pairs(4, 6, FeatureLevel::FIRST).len(), 24);
     }
 }

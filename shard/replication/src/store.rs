@@ -24,7 +24,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cluster_link::FeatureLevel;
 use cluster_link::link::{Epoch, MessageIdentity};
 use store_model::{
     Batch, BodyLink, Event, LogEncoder, LogEntry, Number, Operation, Read, RequestId, Sequence,
@@ -195,9 +194,6 @@ impl ReplicatedStore {
                 self.step(id, Input::Map(&map), now, channels);
             }
         }
-        // Level 1 only: each partition gets its own copy of a body.
-        self.encoder
-            .set_pooling(map.level() >= FeatureLevel::BODY_POOL);
         self.map = Some(map);
         self.snapshots.expire(&self.slots, now, &mut self.disk);
     }

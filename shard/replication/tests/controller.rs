@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use shard_replication::{Command, Controller, Heartbeat, PartitionId, PartitionMap};
 use wire_message::Instant;
 
-use crate::nodes::{TIMEOUT, id, member, new_map, registration, restarted};
+use crate::nodes::{TIMEOUT, healthy, id, member, new_map, registration, restarted};
 
 pub(crate) fn heartbeat(number: u8, unreachable: &[u8]) -> Heartbeat {
     Heartbeat {
         registration: registration(number),
         store_failed: false,
         stopping: false,
-        health: None,
+        health: healthy(),
         release_rate: 0,
         unreachable: unreachable.iter().copied().map(id).collect(),
     }

@@ -50,14 +50,14 @@ impl Cluster {
             let now = Instant::from_millis(self.now_ms);
             for number in &self.running {
                 let mut report = heartbeat(*number, &[]);
-                let health = report.health.insert(Health {
+                report.health = Health {
                     stalls: Stalls::default(),
                     map_version: Some(self.map.version()),
                     wall_ms: 100 * HOUR_MS + self.now_ms,
                     ..Health::default()
-                });
+                };
                 if sick.contains(number) {
-                    fault(health, tick * TICK_MS);
+                    fault(&mut report.health, tick * TICK_MS);
                     report.unreachable = self.unreachable.iter().copied().map(id).collect();
                 }
                 self.controller.handle_heartbeat(report, now);

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use cluster_link::NodeId;
-use shard_replication::{Incarnation, Member, PartitionMap, Registration};
+use shard_replication::{Health, Incarnation, Member, PartitionMap, Registration, Version};
 
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -24,7 +24,7 @@ pub(crate) fn registration(number: u8) -> Registration {
         rack: String::new(),
         weight: 1,
         lost_data: false,
-        min_version: shard_replication::Version(0),
+        min_version: Version(0),
         shards: None,
     }
 }
@@ -54,4 +54,12 @@ pub(crate) fn stored_without_level(map: &PartitionMap) -> PartitionMap {
     let mut stored = serde_json::json!(map);
     stored.as_object_mut().expect("an object").remove("level");
     serde_json::from_value(stored).expect("the level is optional")
+}
+
+/// The health of a node without stalls, whose map is never outdated.
+pub(crate) fn healthy() -> Health {
+    Health {
+        map_version: Some(Version(u64::MAX)),
+        ..Health::default()
+    }
 }

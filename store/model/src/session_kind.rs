@@ -61,7 +61,7 @@ pub struct LegacyOwnership {
 /// What the store knows about a stream's declaration, whatever the configuration says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StreamDeclaration {
-    /// `None` until the stream is declared at feature level 2.
+    /// `None` until the stream is declared.
     pub metadata: Option<StreamMetadata>,
     /// Since when the configuration has lacked it.
     pub undeclared_at: Option<UnixMillis>,

@@ -173,7 +173,7 @@ pub struct StreamSummary {
 /// An atomic change to a stream.
 #[derive(Clone, Debug)]
 pub enum StreamWrite {
-    /// Changes the topic index. In a cluster, this needs feature level 2.
+    /// Changes the topic index.
     Index(Box<IndexUpdate>),
     /// Appends or replaces a message. Loading counts the messages that are newer than the head.
     Put(StreamRecord),

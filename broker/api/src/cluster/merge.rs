@@ -107,13 +107,9 @@ impl Merge {
                         &["reason"],
                         merge_drops,
                     );
-                    // A node of 0.3.0 has no such field.
-                    let rows =
-                        |it: &Value| json!(it["discarded"].as_array().unwrap_or(&Vec::new()));
-                    first["discarded"] = rows(first);
                     merge_by_identity(
                         &mut first["discarded"],
-                        rows(&other),
+                        other["discarded"].take(),
                         &["reason"],
                         merge_discards,
                     );

@@ -63,8 +63,7 @@ fn line(alarm: &Value) -> String {
         "{:<19} {:>9} {:<8} {:<26} {}",
         since,
         alarm["duration"].as_u64().unwrap_or_default() / 1000,
-        // A node of version 0.3.0 reports none.
-        alarm["severity"].as_str().unwrap_or("-"),
+        text("severity"),
         text("name"),
         text("message")
     )

@@ -7,14 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use cluster_link::{FeatureLevel, NodeId};
-use shard_replication::{
-    Balancer, Controller, Exclusion, PARTITIONS_AUTO_MIN, PartitionMap, Registration,
-};
+use shard_replication::{Balancer, Command, Controller, Exclusion, PartitionMap, Registration};
 use tokio::task::JoinSet;
 use tokio::time::{Instant as TokioInstant, sleep_until, timeout};
 use wire_message::Instant;
 
-use super::{ATTEMPT_TIME, Consensus, LEADER_TIME, Running};
+use super::{ATTEMPT_TIME, Consensus, LEADER_TIME, Running, Shared};
 use crate::limits::REPORTS_MAX;
 use crate::map::MapChange;
 use crate::network::{Request, call};
@@ -102,8 +100,14 @@ pub(super) async fn run(consensus: Consensus) {
         let map_id = current.as_ref().map(|it| it.id);
         // The heartbeats for another map would register nodes that do not follow this one.
         // Heartbeats that this node missed while it was not a voter, or was suspended, must not
-        // count as failures.
-        if map_id != previous_map || now.since(previous) > settings.failover_timeout / 2 {
+        // count as failures. No node sends any for a map below the oldest level.
+        let upgrade = current
+            .as_ref()
+            .and_then(|it| MapChange::raise(&it.map, FeatureLevel::OLDEST));
+        if map_id != previous_map
+            || upgrade.is_some()
+            || now.since(previous) > settings.failover_timeout / 2
+        {
             controller = Controller::new(settings.failover_timeout, now);
         }
         if map_id != previous_map {
@@ -119,14 +123,12 @@ pub(super) async fn run(consensus: Consensus) {
         let Some(running) = voter else {
             continue;
         };
-        let change = if let Some(CommittedMap { id, map, .. }) = current {
-            let (mut commands, mut proposals) = (Vec::new(), Vec::new());
-            for report in reports {
-                if report.follows.is_none_or(|follows| follows == id) {
-                    controller.handle_heartbeat(report.heartbeat, now);
-                    proposals.extend(report.proposals);
-                }
-            }
+        let change = if upgrade.is_some() {
+            // A majority is enough: a node that does not support the level is refused until it is upgraded.
+            upgrade
+        } else if let Some(CommittedMap { id, map, .. }) = current {
+            let proposals = handle_reports(&mut controller, reports, id, now);
+            let mut commands = Vec::new();
             controller.reconcile(&map, now, &mut commands);
             if commands.is_empty() && running.is_leader() {
                 balancer.release(&map, controller.release_rates(), now, &mut commands);
@@ -138,7 +140,7 @@ pub(super) async fn run(consensus: Consensus) {
             if !running.is_leader() {
                 continue;
             }
-            MapChange::batch(&map, commands).or_else(|| raise_level(&map, &running, &*shared.host))
+            MapChange::batch(&map, commands).or_else(|| raise_level(&map, &running, shared))
         } else {
             founders.update(reports, settings.failover_timeout, now);
             founders.create(&running, settings, &*shared.host)
@@ -152,9 +154,28 @@ pub(super) async fn run(consensus: Consensus) {
     }
 }
 
+/// Gives the controller the heartbeats for the map `id`, and returns the commands that came with them.
+fn handle_reports(
+    controller: &mut Controller,
+    reports: Vec<Report>,
+    id: MapId,
+    now: Instant,
+) -> Vec<Command> {
+    let mut proposals = Vec::new();
+    for report in reports {
+        if report.follows.is_none_or(|follows| follows == id) {
+            controller.handle_heartbeat(report.heartbeat, now);
+            proposals.extend(report.proposals);
+        }
+    }
+    proposals
+}
+
 /// Raises the feature level once all nodes are live and support a higher one.
-fn raise_level(map: &PartitionMap, running: &Running, host: &dyn Host) -> Option<MapChange> {
-    if map.level() >= FeatureLevel::LATEST || map.failed_nodes().next().is_some() {
+fn raise_level(map: &PartitionMap, running: &Running, shared: &Shared) -> Option<MapChange> {
+    let host = &*shared.host;
+    let supported = host.supported_level(&shared.settings.node);
+    if map.level() >= supported || map.failed_nodes().next().is_some() {
         return None;
     }
     MapChange::raise(map, level_of_all_nodes(map.registrations(), running, host))
@@ -170,14 +191,14 @@ fn level_of_all_nodes<'a>(
     let members = running.roster().members.into_values().map(|it| it.node);
     // A node that has left rejoins at its next start, and does not know what its cluster supports then.
     let Some(peers) = host.peers() else {
-        return FeatureLevel::FIRST;
+        return FeatureLevel::OLDEST;
     };
     let peers = peers.into_iter().map(|it| it.node);
     let nodes = registered.chain(members).chain(peers);
     nodes
         .map(|node| host.supported_level(&node))
         .min()
-        .unwrap_or_default()
+        .unwrap_or(FeatureLevel::OLDEST)
 }
 
 /// The one change of the map that is being committed. In a slow group, it outlasts its round.
@@ -238,12 +259,9 @@ impl Founders {
         }
         let founders = reports.clone().map(|report| &report.heartbeat.registration);
         let level = level_of_all_nodes(founders.clone(), running, host);
-        let partitions = match settings.partitions {
-            Some(configured) => configured,
-            // Level 1 only: 0.3.0 refuses a map that differs from its setting.
-            None if level < FeatureLevel::SHARD_BALANCE => PARTITIONS_AUTO_MIN,
-            None => PartitionMap::automatic_count(founders.clone()),
-        };
+        let partitions = settings
+            .partitions
+            .unwrap_or_else(|| PartitionMap::automatic_count(founders.clone()));
         let mut map = PartitionMap::new(partitions, settings.replicas, founders.cloned()).ok()?;
         map.await_imports(
             reports

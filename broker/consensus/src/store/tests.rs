@@ -75,12 +75,12 @@ async fn a_log_of_format_1_yields_the_stored_partition_map() {
 
 #[tokio::test]
 async fn a_log_of_format_2_yields_the_stored_partition_map() {
-    replay("tests/formats/2", FeatureLevel::MAP_DELTAS).await;
+    replay("tests/formats/2", FeatureLevel(2)).await;
 }
 
 #[tokio::test]
 async fn a_log_of_format_3_yields_the_stored_partition_map() {
-    replay("tests/formats/3", FeatureLevel::PARTITION_MARKS).await;
+    replay("tests/formats/3", FeatureLevel(3)).await;
 }
 
 async fn replay(folder: &str, level: FeatureLevel) {

@@ -6,7 +6,6 @@ mod changed_names;
 mod golden_tests;
 mod join_gate;
 mod legacy;
-mod legacy_limits;
 mod lww_map;
 mod rules;
 mod users;
@@ -18,10 +17,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use cluster_link::FeatureLevel;
 use ring::pbkdf2;
 use shard_engine::Access;
-use tokio::sync::watch;
 use wire_message::{ClientId, Seed};
 
 use crate::files::write_private;
@@ -83,12 +80,6 @@ impl DynamicAccess {
     #[must_use]
     pub fn wrap(&self, rest: Arc<dyn Access>) -> Arc<dyn Access> {
         self.gate.wrap(self.bans.wrap(rest))
-    }
-
-    /// Keeps the tables small while the cluster's feature level requires it.
-    pub(crate) fn follow_level(&self, level: &watch::Receiver<FeatureLevel>) {
-        self.bans.legacy_limits.follow(level);
-        self.rules.legacy_limits.follow(level);
     }
 
     /// Takes some of the names whose bans or rules have changed since the last call.

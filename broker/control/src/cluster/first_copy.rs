@@ -16,12 +16,12 @@ use crate::access::JoinGate;
 use crate::files::write_private;
 
 /// Sets aside the damaged tables of users, bans and ACL rules, if the node has peers to copy them from. Returns whether there
-/// were any. Before that it creates `markers`, which must keep the gate [closed](JoinGate::closed_until_copied).
+/// were any. Before that it creates `marker`, which must keep the gate [closed](JoinGate::closed_until_copied).
 ///
 /// # Errors
 ///
 /// If the data directory can't be written.
-pub fn set_aside_damaged_tables(data_dir: &Path, markers: &[&Path]) -> io::Result<bool> {
+pub fn set_aside_damaged_tables(data_dir: &Path, marker: &Path) -> io::Result<bool> {
     let mut has_found = false;
     if known_peers::read(&data_dir.join("nodes")).is_empty() {
         return Ok(false);
@@ -33,9 +33,7 @@ pub fn set_aside_damaged_tables(data_dir: &Path, markers: &[&Path]) -> io::Resul
                 error,
                 "A table of the built-in database is damaged, and is copied from another node"
             );
-            for marker in markers {
-                write_private(marker, b"")?;
-            }
+            write_private(marker, b"")?;
             KvTable::set_aside(&table, &format!("{error}; it is copied from another node"))?;
             has_found = true;
         }

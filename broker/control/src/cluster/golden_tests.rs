@@ -1,6 +1,6 @@
-//! The handshake against a peer that sends the bytes of 0.3.0, in both roles.
+//! The handshake against a peer that sends the bytes of 0.6.0, in both roles.
 //!
-//! The keys are ephemeral, so the samples are the plaintext. This version may append fields, which 0.3.0 ignores.
+//! The keys are ephemeral, so the samples are the plaintext. This version may append fields, which 0.6.0 ignores.
 
 use cluster_link::link::{End, Exchange, LinkIdentity, SealedStream};
 use cluster_link::membership::ClusterKey;
@@ -24,14 +24,14 @@ const PURPOSES: [(Purpose, &[u8], &[u8]); 4] = [
 
 const INTRODUCTION: &[u8] = b"skein \x02\x01";
 
-/// Shard 1 of 2, in the first run of a node.
+/// Shard 1 of 2, in the first run of a node at feature level 3.
 fn identity(node: u8) -> Vec<u8> {
-    [&[node; 16][..], b"\0\0\0\0\0\0\0\x01\x01\0\x02"].concat()
+    [&[node; 16][..], b"\0\0\0\0\0\0\0\x01\x01\0\x02\0\x03\0\x03"].concat()
 }
 
-/// The node `n` of the cluster `c`, with link version 3.
+/// The node `n` of the cluster `c`, with link version 3 and feature level 3.
 fn introduction(node: u8) -> Vec<u8> {
-    [&[node; 16][..], b"\0\0\x01c\0\x01n\0\x03"].concat()
+    [&[node; 16][..], b"\0\0\x01c\0\x01n\0\x03\0\x03\0\x03"].concat()
 }
 
 async fn connected() -> (TcpStream, TcpStream) {

@@ -191,7 +191,7 @@ async fn initiate_on(
     let identity = LinkIdentity::read(&plain)
         .filter(|it| it.node == to)
         .ok_or_else(invalid_peer)?;
-    own.level.check(identity.levels)?;
+    own.level.check(&identity)?;
     Ok(PeerConnection::new(identity, purpose, transport, stream))
 }
 
@@ -286,15 +286,12 @@ pub(super) async fn respond(
         unchanged => unchanged,
     };
     let other = LinkIdentity::read(plain).ok_or_else(invalid_peer)?;
-    // Level 1 only: 0.3.0 would take a reply for an admission. Later versions learn from it why they are refused.
-    if other.levels.is_none() {
-        own.level.check(None)?;
-    }
     let identity = identity(&other, purpose);
     let identity =
         identity.ok_or_else(|| io::Error::other("the node was forgotten or replaced"))?;
     send(&mut transport, &mut stream, |out| identity.write(out)).await?;
-    own.level.check(other.levels)?;
+    // After the reply, from which a node learns that its level is too low.
+    own.level.check(&other)?;
     Ok(Some(PeerConnection::new(other, purpose, transport, stream)))
 }
 

@@ -1,6 +1,5 @@
 //! Joining a node that an operator names, instead of one found by discovery.
 
-use cluster_link::link::limits::VERSION_MIN;
 use core::net::SocketAddr;
 use core::time::Duration;
 use std::io;
@@ -50,7 +49,7 @@ pub enum JoinError {
     #[error(transparent)]
     Level(#[from] LevelMismatch),
     /// The server does not speak the cluster protocol.
-    #[error("the server at {0} is not a cluster node, or runs an earlier version")]
+    #[error("the server at {0} is not a cluster node")]
     NoNode(SocketAddr),
     /// The address is this node's own.
     #[error("{0} is this node itself")]
@@ -62,6 +61,14 @@ pub enum JoinError {
         address: SocketAddr,
         /// The cause of the failure.
         failure: TlsFailure,
+    },
+    /// The other node is too old for this one.
+    #[error("the node at {address} is refused: {reason}")]
+    TooOld {
+        /// The other node's address.
+        address: SocketAddr,
+        /// The two versions, and the way to upgrade.
+        reason: String,
     },
     /// TCP works, but gossip datagrams do not arrive.
     #[error("the node at {0} is reachable over TCP but not over UDP: open the port for both")]
@@ -138,9 +145,6 @@ impl Cluster {
         // A server that does not reply speaks another protocol.
         let identity = outcome.map_err(|_| JoinError::NoNode(address))?;
         let other = match identity {
-            Ok(Some(other)) if other.version < VERSION_MIN => {
-                return Err(JoinError::NoNode(address));
-            }
             Ok(Some(other)) => other,
             Ok(None) => return Err(JoinError::Key(address)),
             Err(error) => {
@@ -163,7 +167,7 @@ impl Cluster {
         if other.has_left {
             return Err(JoinError::HasLeft(address));
         }
-        own.level.levels().check(other.levels.unwrap_or_default())?;
+        own.level.levels().check(other.levels)?;
         self.sources
             .send_modify(|sources| sources.add_manual(address));
         // If the gossip task has ended, the node is shutting down.
@@ -173,10 +177,15 @@ impl Cluster {
             let mut up = known_peers.iter().filter(|peer| peer.is_up);
             up.any(|peer| peer.id == other.node)
         });
-        let is_up = timeout(GOSSIP_TIMEOUT, is_up).await;
-        is_up
-            .map_err(|_| JoinError::UdpUnreachable(address))
-            .map(drop)?;
+        tokio::select! {
+            is_up = timeout(GOSSIP_TIMEOUT, is_up) => {
+                is_up.map_err(|_| JoinError::UdpUnreachable(address)).map(drop)?;
+            }
+            reason = own.level.until_refused(other.node) => {
+                self.sources.send_modify(|sources| sources.remove_manual(address));
+                return Err(JoinError::TooOld { address, reason });
+            }
+        }
         let (id, name) = (other.node, other.name);
         info!(code = "node_joined", node = %id, %name, %address, "Joined another node at an operator's request");
         Ok(Joined { id, name, address })

@@ -4,48 +4,49 @@ use core::net::SocketAddr;
 use core::sync::atomic::{AtomicBool, Ordering};
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Mutex;
 
-use broker_consensus::Consensus;
+use broker_consensus::{Applied, Consensus};
+use cluster_link::link::LinkIdentity;
 use cluster_link::membership::Member;
 use cluster_link::{FeatureLevel, LevelMismatch, Levels, NodeId, Release};
 use serde::Serialize;
 use tokio::sync::watch;
 use tracing::{error, info};
 
-use crate::sync::locked;
-
 /// Decides with which nodes this one can work.
 #[derive(Debug)]
 pub(super) struct LevelGate {
     /// What this node announces.
     pub(super) release: Release,
+    /// Never below [`FeatureLevel::OLDEST`], whatever is stored.
     active: watch::Sender<FeatureLevel>,
     /// At most the members that gossip reports as up.
-    refused: Mutex<BTreeMap<NodeId, RefusedNode>>,
+    refused: watch::Sender<BTreeMap<NodeId, RefusedNode>>,
     /// Whether it has been logged that this node is too old.
     is_outdated: AtomicBool,
 }
 
-/// A running node that does not support the cluster's feature level.
+/// A running node that is too old for the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RefusedNode {
     /// Its name.
     pub name: Box<str>,
     /// Its cluster address.
     pub address: SocketAddr,
-    /// Its version of Skein.
-    pub version: Box<str>,
-    /// The highest level that it supports.
-    pub max_feature_level: u16,
+    /// Its version of Skein, if it announces one.
+    pub version: Option<Box<str>>,
+    /// The highest level that it supports, if it announces one.
+    pub max_feature_level: Option<u16>,
+    /// Why it is refused, and how to upgrade.
+    pub reason: String,
 }
 
 impl LevelGate {
     pub(super) fn new(release: Release) -> Self {
         Self {
             release,
-            active: watch::Sender::default(),
-            refused: Mutex::default(),
+            active: watch::Sender::new(FeatureLevel::OLDEST),
+            refused: watch::Sender::default(),
             is_outdated: AtomicBool::new(false),
         }
     }
@@ -63,7 +64,7 @@ impl LevelGate {
 
     /// Takes the level that was stored at the last stop. Fails if this node does not support it.
     pub(super) fn resume(&self, stored: FeatureLevel) -> Result<(), LevelMismatch> {
-        self.active.send_replace(stored);
+        self.active.send_replace(stored.max(FeatureLevel::OLDEST));
         self.levels().check(self.levels())
     }
 
@@ -71,8 +72,8 @@ impl LevelGate {
     pub(super) async fn follow(&self, consensus: &Consensus) {
         loop {
             let known = self.levels().active;
-            let applied = consensus.wait_for(|it| it.state.level() != known).await;
-            let level = applied.state.level();
+            let level_of = |it: &Applied| it.state.level().max(FeatureLevel::OLDEST);
+            let level = level_of(&consensus.wait_for(|it| level_of(it) != known).await);
             info!(
                 code = "feature_level_changed",
                 feature_level = level.0,
@@ -84,42 +85,43 @@ impl LevelGate {
 
     /// Whether a node that gossip reports may be a member. If not, it is logged and listed.
     pub(super) fn admit(&self, member: &Member) -> bool {
-        let (Release { version, level }, needed) =
-            (Release::of(&member.profile), self.levels().active);
-        if level >= needed {
+        let release = Release::of(&member.profile);
+        let Err(reason) = self.release.admit(release.as_ref(), self.levels().active) else {
             self.forget(member.node);
             return true;
-        }
+        };
         let (name, address) = (member.profile.name.clone(), member.profile.address);
-        let mut refused = locked(&self.refused);
-        if !refused.contains_key(&member.node) {
-            error!(code = "node_too_old", %name, %address, %version, supported = level.0, needed = needed.0, "A node is refused because it does not support the cluster's feature level; upgrade it");
+        if !self.refused.borrow().contains_key(&member.node) {
+            error!(code = "node_too_old", %name, %address, %reason, "A node is refused because it is too old");
         }
-        let max_feature_level = level.0;
-        refused.insert(
-            member.node,
-            RefusedNode {
-                name,
-                address,
-                version,
-                max_feature_level,
-            },
-        );
+        let node = RefusedNode {
+            name,
+            address,
+            max_feature_level: release.as_ref().map(|it| it.level.0),
+            version: release.map(|it| it.version),
+            reason: reason.to_string(),
+        };
+        self.refused
+            .send_modify(|it| _ = it.insert(member.node, node));
         false
     }
 
     /// Takes a node off the list of refused ones, and returns whether it was on it.
     pub(super) fn forget(&self, node: NodeId) -> bool {
-        locked(&self.refused).remove(&node).is_some()
+        self.refused
+            .send_if_modified(|it| it.remove(&node).is_some())
     }
 
     pub(super) fn refused(&self) -> Vec<RefusedNode> {
-        locked(&self.refused).values().cloned().collect()
+        self.refused.borrow().values().cloned().collect()
     }
 
-    /// Checks the levels that a node has stated in a handshake.
-    pub(super) fn check(&self, other: Option<Levels>) -> io::Result<()> {
-        let checked = self.levels().check(other.unwrap_or_default());
+    /// Checks the other end of a handshake. That states its levels, but only gossip has its version.
+    pub(super) fn check(&self, other: &LinkIdentity) -> io::Result<()> {
+        if let Some(refused) = self.refused.borrow().get(&other.node) {
+            return Err(io::Error::other(refused.reason.clone()));
+        }
+        let checked = self.levels().check(other.levels);
         if let Err(error @ LevelMismatch::Own { .. }) = checked
             && !self.is_outdated.swap(true, Ordering::Relaxed)
         {
@@ -128,13 +130,12 @@ impl LevelGate {
         checked.map_err(io::Error::other)
     }
 
-    /// Waits until the level has passed that of a connected node.
-    pub(super) async fn until_outdated(&self, other: Option<Levels>) {
-        let supported = other.unwrap_or_default().supported;
-        // Cannot fail: `self` owns the sender.
-        _ = self
-            .subscribe()
-            .wait_for(|active| *active > supported)
-            .await;
+    /// Waits until a node is refused, and returns why.
+    pub(super) async fn until_refused(&self, node: NodeId) -> String {
+        let mut refused = self.refused.subscribe();
+        let listed = refused.wait_for(|it| it.contains_key(&node)).await;
+        listed.expect("`self` owns the sender")[&node]
+            .reason
+            .clone()
     }
 }

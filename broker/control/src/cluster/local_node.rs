@@ -35,7 +35,7 @@ impl LocalNode {
             cluster: self.cluster.clone(),
             name: self.name.clone(),
             version: VERSION_MAX,
-            levels: Some(self.level.levels()),
+            levels: self.level.levels(),
         }
     }
 }

@@ -143,7 +143,7 @@ impl Nodes {
             run: self.own.run,
             shard: shard.0,
             shards: u16::try_from(self.shards).unwrap_or(u16::MAX),
-            levels: Some(self.own.level.levels()),
+            levels: self.own.level.levels(),
         }
     }
 
@@ -280,12 +280,7 @@ impl Nodes {
     /// Marks a node as up, and updates its address, name and weight. One that is too old for the cluster counts as down.
     pub(super) fn up(self: &Arc<Self>, member: &Member) {
         if !self.own.level.admit(member) {
-            if self.supported_level(member.node).is_some() {
-                self.down(member.node);
-            }
-            if let Some(channels) = self.table().channels(member.node) {
-                channels.close();
-            }
+            self.disconnect(member.node);
             return;
         }
         let Some(peer) = self.number(member.node, true) else {
@@ -300,9 +295,21 @@ impl Nodes {
         }
         (node.run, node.weight) = (member.run, member.profile.weight);
         node.name.clone_from(&member.profile.name);
-        node.release = Some(Release::of(&member.profile));
+        node.release = Release::of(&member.profile);
         node.address.send_replace(Some(member.profile.address));
         self.publish_members(&table);
+    }
+
+    /// Closes the links and channels of a refused node. It may have connected before gossip reported its version.
+    fn disconnect(&self, id: NodeId) {
+        if self.supported_level(id).is_some() {
+            self.down(id);
+        }
+        let mut table = self.table();
+        if let Some(peer) = table.numbers.get(&id).copied() {
+            table.nodes[usize::from(peer.0)].channels.close();
+            self.broadcast(|| ClusterCommand::Down(peer));
+        }
     }
 
     /// Refuses or admits the members after a change of the feature level.

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
 use broker_consensus::{Consensus, Report, next_tick};
-use cluster_link::FeatureLevel;
 use shard_replication::{Command, Heartbeat};
 use shard_runtime::StoreHandle;
 use tokio::time::timeout_at;
@@ -85,7 +84,7 @@ impl Partitions {
                 .and_then(|it| it.state.partitions.clone());
             let removals = nodes.removals_for_map();
             let mut proposals: Vec<_> = self.proposals.try_iter().chain(removals).collect();
-            note_resignation(&mut proposals, &nodes);
+            note_resignation(&proposals, &nodes);
             let mut importing = self.imports.former_members();
             if self.imports.is_pending() || follows.is_some() && current.is_none() {
                 importing.insert(own);
@@ -104,7 +103,7 @@ impl Partitions {
                     store_failed: self.store.refuses_writes(),
                     stopping: false,
                     release_rate: 0,
-                    health: Some(nodes.health(follows.is_some())),
+                    health: nodes.health(follows.is_some()),
                     unreachable: nodes.unreachable_for(self.failover_timeout),
                 }),
                 proposals,
@@ -112,7 +111,7 @@ impl Partitions {
             let is_member = !nodes.has_left() || consensus.overview().voters == [own.to_string()];
             if is_member
                 && !awaits_database(&nodes, &consensus, &gate)
-                && current.is_none_or(|it| self.follower.check(&it.map, &nodes).is_ok())
+                && current.is_none_or(|it| self.follower.accepts(&it.map, &nodes))
             {
                 consensus.report(report);
             }
@@ -130,9 +129,8 @@ impl Partitions {
 }
 
 /// Reports that a leader on this node lacks committed entries.
-fn note_resignation(proposals: &mut Vec<Command>, nodes: &Nodes) {
-    let is_resignation = |it: &Command| matches!(it, Command::Resign(..));
-    if !proposals.iter().any(is_resignation) {
+fn note_resignation(proposals: &[Command], nodes: &Nodes) {
+    if !proposals.iter().any(|it| matches!(it, Command::Resign(..))) {
         return;
     }
     if nodes
@@ -144,12 +142,5 @@ fn note_resignation(proposals: &mut Vec<Command>, nodes: &Nodes) {
             code = "store_rolled_back",
             "The store lacks committed data; this node catches up from the others"
         );
-    }
-    // Level 1 only: 0.3.0 would reject the whole report.
-    if nodes
-        .map()
-        .is_none_or(|it| it.level() < FeatureLevel::SELF_HEALING)
-    {
-        proposals.retain(|it| !is_resignation(it));
     }
 }

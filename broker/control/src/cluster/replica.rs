@@ -98,7 +98,7 @@ impl Host for NodeHost {
 
     fn supported_level(&self, node: &str) -> FeatureLevel {
         let level = NodeId::parse(node).and_then(|id| self.0.nodes.supported_level(id));
-        level.unwrap_or_default()
+        level.unwrap_or(FeatureLevel::OLDEST)
     }
 
     fn is_draining(&self) -> bool {

@@ -52,7 +52,8 @@ pub(super) async fn run(
             }
             ReplicationPeer::Reader(peer) => {
                 tokio::spawn(async move {
-                    let Err(error) = serve(&nodes, &access, ReplicationStream::new(*peer)).await;
+                    let stream = (peer.identity.node, ReplicationStream::new(*peer));
+                    let Err(error) = serve(&nodes, &access, stream).await;
                     debug!(code = "registers_not_shown", %error, "Replication of users, bans and ACL rules to a node has stopped");
                 });
             }
@@ -119,7 +120,7 @@ async fn apply_changes(
         own: own.to_vec(),
     };
     stream.send(&LwwMessage::Positions(positions)).await?;
-    let (mut closed, mut upgrade) = (pin!(until_closed(nodes, maps, own)), pin!(upgrade));
+    let (mut closed, mut upgrade) = (pin!(until_closed(nodes, node, maps, own)), pin!(upgrade));
     loop {
         let message = tokio::select! {
             message = stream.receive() => message?,
@@ -154,13 +155,13 @@ async fn apply_changes(
 async fn serve(
     nodes: &Nodes,
     access: &Arc<LiveAccess>,
-    mut stream: ReplicationStream,
+    (node, mut stream): (NodeId, ReplicationStream),
 ) -> io::Result<Infallible> {
     let maps = access.dynamic.maps()?;
     let logs = maps.map(LwwMap::log);
     let [mut users, mut bans, mut rules] = maps.map(LwwMap::positions);
     let (mut removals, mut removed) = (nodes.removals(), Vec::new());
-    let mut closed = pin!(until_closed(nodes, maps, logs));
+    let mut closed = pin!(until_closed(nodes, node, maps, logs));
     stream
         .send(&LwwMessage::ChangeLogs(ChangeLogs { ids: logs.to_vec() }))
         .await?;
@@ -271,14 +272,16 @@ async fn detect_rollback(
     blocking(check).await
 }
 
-/// Waits until this node leaves or a change log is reset, and returns that as the connection's error.
+/// Waits until this node leaves, the other is refused or a change log is reset, and returns that as the connection's error.
 async fn until_closed(
     nodes: &Nodes,
+    node: NodeId,
     [users, bans, rules]: [&LwwMap; 3],
     logs: [ChangeLogId; 3],
 ) -> io::Error {
     let reason = tokio::select! {
         () = nodes.until_left() => "this node has left the cluster",
+        _ = nodes.own.level.until_refused(node) => "the other node is too old",
         () = users.until_reset(logs[0]) => "users need a full resynchronization",
         () = bans.until_reset(logs[1]) => "bans need a full resynchronization",
         () = rules.until_reset(logs[2]) => "rules need a full resynchronization",

@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex};
 
 use axum::Router;
 use axum::body::Body;
+use cluster_link::NodeId;
 use cluster_link::link::{HistoryDecoder, HistoryEncoder};
-use cluster_link::{FeatureLevel, NodeId};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self as client, SendRequest};
 use hyper::server::conn::http1 as server;
@@ -32,7 +32,7 @@ use crate::sync::locked;
 /// The route for the requests of `broker_consensus`.
 pub(super) const CONSENSUS: &str = "/node/consensus";
 
-/// The same route, for a request and a response without secrets. Earlier versions ignore the query.
+/// The same route, for a request and a response without secrets.
 pub(super) const CONSENSUS_COMPRESSED: &str = "/node/consensus?compress";
 
 /// Idle connections to one node, which can get three periodic requests at once. Full: another is closed.
@@ -181,10 +181,7 @@ pub(super) async fn serve(peer: PeerConnection, nodes: Arc<Nodes>, router: Route
 /// The decrypted stream of a connection. It ends when this node leaves the cluster, or the other is too old for it.
 fn plaintext(peer: PeerConnection, nodes: Arc<Nodes>, compression: Compression) -> DuplexStream {
     let (outer, inner) = tokio::io::duplex(BUFFER_BYTES);
-    let levels = peer.identity.levels;
-    let has_blocks = [levels.unwrap_or_default(), nodes.own.level.levels()]
-        .iter()
-        .all(|it| it.supported >= FeatureLevel::COMPRESSED_REQUESTS);
+    let node = peer.identity.node;
     let (mut socket, stream) = peer.into_parts();
     // Without it, a slow download is cut off sooner.
     _ = SockRef::from(&socket).set_tcp_user_timeout(Some(UNREAD_TIME));
@@ -200,12 +197,10 @@ fn plaintext(peer: PeerConnection, nodes: Arc<Nodes>, compression: Compression) 
                 stream()
                     .open(&sealed, &mut plain)
                     .map_err(io::Error::other)?;
-                if has_blocks {
-                    let blocks = mem::take(&mut plain);
-                    decoder
-                        .decode(&blocks, &mut plain)
-                        .map_err(io::Error::other)?;
-                }
+                let blocks = mem::take(&mut plain);
+                decoder
+                    .decode(&blocks, &mut plain)
+                    .map_err(io::Error::other)?;
                 to_here.write_all(&plain).await?;
                 sealed.clear();
                 plain.clear();
@@ -216,10 +211,12 @@ fn plaintext(peer: PeerConnection, nodes: Arc<Nodes>, compression: Compression) 
             let (mut plain, mut sealed) = (Vec::with_capacity(BUFFER_BYTES), Vec::new());
             let mut encoder = HistoryEncoder::default();
             while from_here.read_buf(&mut plain).await? > 0 {
-                stream().seal_with(&mut sealed, |out| match (has_blocks, compression.is_on()) {
-                    (true, true) => encoder.compress(&plain, out),
-                    (true, false) => HistoryEncoder::bypass(&plain, out),
-                    (false, _) => out.extend_from_slice(&plain),
+                stream().seal_with(&mut sealed, |out| {
+                    if compression.is_on() {
+                        encoder.compress(&plain, out);
+                    } else {
+                        HistoryEncoder::bypass(&plain, out);
+                    }
                 });
                 plain.clear();
                 to_node.write_all(&sealed).await?;
@@ -231,7 +228,7 @@ fn plaintext(peer: PeerConnection, nodes: Arc<Nodes>, compression: Compression) 
             _ = receive => {}
             _ = send => {}
             () = nodes.until_left() => {}
-            () = nodes.own.level.until_outdated(levels) => {}
+            _ = nodes.own.level.until_refused(node) => {}
         }
     });
     outer

@@ -54,11 +54,15 @@ impl SeedSources {
 
     /// Remembers the address of a manual join.
     pub(super) fn add_manual(&mut self, address: SocketAddr) {
-        self.manual.retain(|known| *known != address);
+        self.remove_manual(address);
         if self.manual.len() == MANUAL_MAX {
             self.manual.remove(0);
         }
         self.manual.push(address);
+    }
+
+    pub(super) fn remove_manual(&mut self, address: SocketAddr) {
+        self.manual.retain(|known| *known != address);
     }
 }
 

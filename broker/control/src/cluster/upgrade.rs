@@ -4,10 +4,10 @@ use core::net::SocketAddr;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use cluster_link::NodeId;
 use cluster_link::link::Introduction;
 use cluster_link::link::limits::{VERSION_MAX, VERSION_MIN};
 use cluster_link::membership::Keyring;
+use cluster_link::{Levels, NodeId};
 use futures_util::future::join_all;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -36,7 +36,7 @@ pub async fn find_older_node(
         cluster: cluster.into(),
         name: Box::default(),
         version: VERSION_MAX,
-        levels: None,
+        levels: Levels::default(),
     };
     let ask = |address: SocketAddr| {
         timeout(HANDSHAKE_TIMEOUT, async move {

@@ -182,7 +182,7 @@ fn shards(snapshot: &Snapshot, all: &mut Families) {
 /// The name, help text and accessor of an event loop counter.
 type LoopCounter = (&'static str, &'static str, fn(&LoopMetrics) -> u64);
 
-const LOOPS: [LoopCounter; 10] = [
+const LOOPS: [LoopCounter; 9] = [
     (
         "skein_shard_turns_total",
         "Iterations of the shard's event loop",
@@ -192,11 +192,6 @@ const LOOPS: [LoopCounter; 10] = [
         "skein_shard_sleeps_total",
         "Event-loop iterations after which the shard was idle",
         |metrics| metrics.sleeps,
-    ),
-    (
-        "skein_shard_read_batches_total",
-        "Deprecated and always 0: input is read as soon as it arrives",
-        |_| 0,
     ),
     (
         "skein_tls_handshakes_total",

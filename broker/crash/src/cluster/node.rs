@@ -117,7 +117,7 @@ impl Node {
             // At its first start, the first node has no cluster to wait for.
             command.env("SKEIN__CLUSTER__JOIN_WAIT", "0s");
         }
-        command.envs(self.accepts(WILL_GRACE).then_some(WILL_GRACE));
+        command.envs([WILL_GRACE]);
         let broker = Process::spawn(&mut command, &self.log_file())?;
         self.broker = Some(broker);
         Ok(())
@@ -212,7 +212,7 @@ impl Node {
         self.status()["partitions"]["balanced"] == true
     }
 
-    /// The cluster's feature level; `None` from 0.3.0.
+    /// The cluster's feature level; `None` if it does not answer.
     pub(super) fn feature_level(&self) -> Option<u64> {
         self.status()["features"]["level"].as_u64()
     }
@@ -220,23 +220,9 @@ impl Node {
     /// The highest feature level that it supports; `None` if it does not answer.
     pub(super) fn max_feature_level(&self) -> Option<u64> {
         let status = self.status();
-        let Some(features) = status.as_object()?.get("features") else {
-            // Level 1 only: 0.3.0 reports none.
-            return Some(1);
-        };
         let name = format!("node{}", self.number);
-        let mut nodes = features["nodes"].as_array()?.iter();
+        let mut nodes = status["features"]["nodes"].as_array()?.iter();
         nodes.find(|node| node["name"] == name)?["max_feature_level"].as_u64()
-    }
-
-    /// Level 1 only: 0.3.0 lacks some keys.
-    fn accepts(&self, (variable, value): (&str, &str)) -> bool {
-        let mut command = Network::command(self.number);
-        command.arg(&self.binary).args(["config", "check"]);
-        command
-            .arg(self.folder.join("skein.conf"))
-            .env(variable, value);
-        command.output().is_ok_and(|it| it.status.success())
     }
 
     /// Whether it admits clients.

@@ -67,9 +67,7 @@ impl<'a> Phase<'a> {
         let fault = Fault::choose(kind, nodes, &mut rng);
         log.history.is_shared_exactly_once = true;
         log.history.may_lose_majority = fault.leaves_a_minority();
-        // Level 1 only: a partition move can lose a DISCONNECT.
-        let keeps_disconnects = is_balanced || cluster.nodes[0].feature_level() > Some(1);
-        let clients = create_clients(&name, nodes, keeps_disconnects, &mut rng, &mut log);
+        let clients = create_clients(&name, nodes, &mut rng, &mut log);
         let client_set = ClientSet {
             consumers: None,
             log,

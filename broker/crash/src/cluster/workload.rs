@@ -7,7 +7,7 @@ use crate::log::Log;
 use crate::mqtt::qos;
 use crate::rng::Rng;
 use crate::role::Presence::{Always, Flapping, Offline};
-use crate::role::{Departure, Role};
+use crate::role::Role;
 use crate::workload::{fixed_subscriber, profile, publisher, spec, will_clients};
 
 /// Publishers on each node.
@@ -17,12 +17,9 @@ const PUBLISHERS: u64 = 2;
 pub(super) const WILL_RUN: usize = 1;
 
 /// Creates the clients for `nodes` nodes, with `prefix` as the prefix of ids and topics.
-///
-/// Only if the cluster `keeps_disconnects` does a client withdraw its will.
 pub(super) fn create_clients(
     prefix: &str,
     nodes: usize,
-    keeps_disconnects: bool,
     rng: &mut Rng,
     log: &mut Log,
 ) -> Vec<(Device, Role)> {
@@ -72,13 +69,11 @@ pub(super) fn create_clients(
             add(profile, Role::Subscriber(fixed_subscriber(presence, specs)));
         }
         for (name, mut client) in will_clients(WILL_RUN, rng) {
-            if keeps_disconnects || client.departure == Departure::Killed {
-                client.will.topic = Rc::from(format!("{prefix}/{}", client.will.topic));
-                add(
-                    profile(&format!("{name}-{node}"), 1, rng),
-                    Role::WillClient(client),
-                );
-            }
+            client.will.topic = Rc::from(format!("{prefix}/{}", client.will.topic));
+            add(
+                profile(&format!("{name}-{node}"), 1, rng),
+                Role::WillClient(client),
+            );
         }
         let specs = vec![spec(&format!("$share/group/{prefix}/t/3"), qos(2), 1)];
         let profile = profile(&format!("sharing-{node}"), number, rng);

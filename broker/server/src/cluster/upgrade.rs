@@ -28,8 +28,9 @@ pub(super) async fn check_peers(
     );
     if let Some((name, address)) = search.await {
         bail!(
-            "node `{name}` at {address} runs Skein 0.2 or earlier, and this upgrade needs one full restart: stop all nodes, \
-             then start them with the new version; this node's data has not been converted"
+            "node `{name}` at {address} runs Skein 0.2 or earlier, and the upgrade to {} needs one full restart: stop all nodes, \
+             then start them with the new version; this node's data has not been converted",
+            env!("CARGO_PKG_VERSION")
         );
     }
     Ok(())

@@ -2,12 +2,12 @@
 
 use anyhow::anyhow;
 use broker_config::Scope;
-use broker_control::{BrokerHandle, ConfigChange, Control, SharedConfig, Values, values_of};
+use broker_control::{ConfigChange, Control, SharedConfig, Values, values_of};
 use tracing::info;
 
 use super::accounts::with_accounts;
 use super::layers::Layers;
-use super::{Reload, Report, changes, new_keys};
+use super::{Reload, Report, changes};
 
 const ALARM: &str = "config_not_shared";
 
@@ -19,7 +19,6 @@ impl Reload {
         let request = config.change.clone().unwrap_or_default();
         layers.change_shared(&request, Scope::Cluster(config.lineage), &self.written)?;
         layers.override_inherited(&request)?;
-        self.check_peers_know_keys(&request)?;
         // This node's own values must not hide a mistake from the validation.
         let mut unhidden = layers.merged();
         for (key, change) in layers
@@ -35,18 +34,6 @@ impl Reload {
         }
         let report = self.try_changes(&former, layers.merged(), &request).await?;
         Ok((report, values_of(&layers.shared)))
-    }
-
-    fn check_peers_know_keys(&self, request: &ConfigChange) -> anyhow::Result<()> {
-        let Some(cluster) = self.broker.as_ref().and_then(BrokerHandle::cluster) else {
-            return Ok(());
-        };
-        for node in &cluster.features.nodes {
-            if let Some(version) = &node.version {
-                new_keys::check_known(request, &node.name, version)?;
-            }
-        }
-        Ok(())
     }
 
     /// Applies the cluster's values. If that fails, users and API keys are still applied.

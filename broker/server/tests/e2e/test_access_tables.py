@@ -186,13 +186,8 @@ def test_many_bans_are_imported_and_listed_in_pages(broker, tmp_path):
     assert ok(broker, "GET", "/banned?who=d00007")["meta"]["count"] == 1
 
 
-def test_in_a_cluster_at_feature_level_2(start, tmp_path, idle):
-    nodes = replicated.form(start, tmp_path, idle, SETTINGS | {"cluster.max_feature_level": 2})
-    bans = [{"as": "clientid", "who": f"d{n}"} for n in range(10_001)]
-    for path, body in ((f"{ACL}/import_rules", heavy(501)), ("/banned/bulk", bans)):
-        refusal = api(nodes[1], "POST", path, body)
-        assert refusal[0] == 400 and "upgrade all nodes" in str(refusal)
-
+def test_in_a_cluster(start, tmp_path, idle):
+    nodes = replicated.form(start, tmp_path, idle, SETTINGS)
     name = replicated.client_led_by(nodes, nodes[2])
     deny(nodes[1], f"clients/{name}", "a")
     until(lambda: api(nodes[2], "GET", f"{ACL}/rules/clients/{name}")[0] == 200, "the leader has the rule")

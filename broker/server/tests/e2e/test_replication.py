@@ -236,7 +236,6 @@ def test_sessions_survive_a_pause_of_one_node_and_a_crash_of_all(nodes):
 def test_a_lost_node_causes_wills_only_for_the_devices_that_stay_away(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, {"cluster.will_grace": "8s"}, shards=(1, 1, 1))
     kept, _, lost = nodes
-    until(lambda: all(status(node)["features"]["level"] >= 2 for node in nodes), "the feature level has risen")
     watcher = connect(kept, client_led_by(nodes, kept, "watcher"))
     watcher.subscribe(("state", 1))
     lost.client("clean", will=wire.Will("state", b"clean", 1))

@@ -3,6 +3,7 @@
 `SKEIN_BIN=PROGRAM python test_stored_formats.py VERSION` writes a sample. Keep those of released versions unchanged.
 """
 
+import json
 import sys
 import tempfile
 import time
@@ -16,7 +17,7 @@ import wire
 from bridges import ok, rule
 from broker import HOST, Broker, free_port, until
 from old_cluster import DEVICES, EVE, FOREVER
-from replicated import SMALL, store_session, wait_until_settled
+from replicated import SMALL, status, store_session, wait_for_partitions, wait_until_settled
 from streams import await_stats, declare, numbers, stored, subscriber
 from test_backup import data
 from test_replication_import import drain
@@ -93,7 +94,7 @@ def standalone(settings, folder):
     return own | {"node.data_dir": str(folder / "single")}
 
 
-@pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0", "0.5.0", "0.6.0"])
 def test_the_directories_of_a_killed_cluster_open_under_their_partition_map(start, tmp_path, target, version):
     target.start()
     settings = old_cluster.unpack(version, tmp_path, target.url)
@@ -105,6 +106,52 @@ def test_the_directories_of_a_killed_cluster_open_under_their_partition_map(star
     assert not any("import_started" in it.log() for it in nodes)
 
 
+def consensus_file(folder, name):
+    return json.loads((folder / "consensus" / name).read_text())
+
+
+def append_unapplied_update(folder):
+    """Adds a log entry of level 1 on two nodes: the third restarts, which skips to version 5000, and then fails."""
+    dead = (folder / "n2" / "node").read_text().split()[0]
+    for node in (folder / "n0", folder / "n1"):
+        stored_map = consensus_file(node, "state.json")["content"]["state"]["partitions"]["map"]
+        (registration,) = [it["registration"] for it in stored_map["nodes"] if dead in str(it)]
+        registration["member"]["incarnation"] += 1
+        commands = [{"Register": registration | {"min_version": 5000}}, {"MarkFailed": registration["member"]}]
+        log = consensus_file(node, "log.json")
+        last = log["content"]["entries"][-1]["log_id"]
+        payload = {"Normal": {"Update": {"base": stored_map["version"], "commands": commands}}}
+        log["content"]["entries"].append({"log_id": last | {"index": last["index"] + 1}, "payload": payload})
+        (node / "consensus" / "log.json").write_text(json.dumps(log))
+
+
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
+def test_a_majority_raises_an_old_level_and_a_dead_node_returns_later(start, tmp_path, target, version):
+    target.start()
+    settings = [it | SMALL for it in old_cluster.unpack(version, tmp_path, target.url)]
+    if version == "0.3.0":
+        append_unapplied_update(tmp_path)
+    nodes = [old_cluster.start_old(start, settings[0])]
+    nodes[0].expect_log("node_not_ready")
+    until(lambda: "feature_level_awaited" in nodes[0].log(), "the first node waits for a majority")
+    assert consensus_file(tmp_path / "n0", "state.json")["format"] < 3 and not nodes[0].ready()
+
+    nodes.append(old_cluster.start_old(start, settings[1]))
+    wait_for_partitions(nodes, lambda it: not it["unavailable"], "two nodes serve all partitions", 60)
+    assert consensus_file(tmp_path / "n0", "state.json")["format"] == 3
+    assert (status(nodes[0])["partitions"]["version"] > 5000) == (version == "0.3.0")
+    assert_filled(nodes[0], target, leaders_have_moved=True)
+    if version != "0.3.0":
+        assert_level_2_records(nodes[0])
+
+    nodes.append(old_cluster.start_old(start, settings[2]))
+    wait_until_settled(nodes)
+    for device in DEVICES:
+        assert drain(nodes[2], device, 1, **FOREVER) == ["3"]
+    maps = [consensus_file(tmp_path / f"n{index}", "state.json")["content"]["state"]["partitions"] for index in range(3)]
+    assert maps[0] == maps[1] == maps[2]
+
+
 @pytest.mark.parametrize("archive", ["n0.skein", "single.skein"])
 def test_an_archive_is_restored(start, idle, tmp_path, target, archive):
     target.start()
@@ -113,10 +160,11 @@ def test_an_archive_is_restored(start, idle, tmp_path, target, archive):
     assert_filled(start(standalone(settings[0], tmp_path)), target)
 
 
+@pytest.mark.parametrize("version", ["0.4.0", "0.5.0", "0.6.0"])
 @pytest.mark.parametrize("archive", ["n0.skein", "single.skein"])
-def test_an_archive_with_level_2_records_is_restored(start, idle, tmp_path, target, archive):
+def test_an_archive_with_level_2_records_is_restored(start, idle, tmp_path, target, archive, version):
     target.start()
-    settings = old_cluster.unpack("0.4.0", tmp_path, target.url)
+    settings = old_cluster.unpack(version, tmp_path, target.url)
     data(idle, 0, "check", "--data-dir", "n0")
     data(idle, 0, "import", "--data-dir", "single", "--from", archive)
     node = start(standalone(settings[0], tmp_path))

@@ -241,6 +241,7 @@ VARIANTS = (
     "test_slow_devices.py::test_in_a_cluster_a_broadcast_is_not_copied_for_each_proxied_client",
     "test_slow_devices.py::test_in_a_cluster_the_same_holds_for_proxied_clients",
     "test_stored_formats.py::test_the_directories_of_a_killed_cluster_open_under_their_partition_map[0.3.0]",
+    "test_stored_formats.py::test_the_directories_of_a_killed_cluster_open_under_their_partition_map[0.4.0]",
     "test_token_roles.py::test_roles_hold_through_every_node",
     "test_workers.py::test_in_a_cluster_connack_waits_for_automatic_subscriptions_and_a_queue_adopts_a_backlog",
     # On one node.
@@ -416,6 +417,7 @@ CHANGING_CLUSTERS = (
     "test_resumption.py::test_in_a_cluster",
     "test_secrets.py::test_pem_text_is_replicated_and_survives_a_restart",
     "test_secrets.py::test_a_revocation_reaches_nodes_that_cannot_apply_another_change",
+    "test_stored_formats.py::test_a_majority_raises_an_old_level",
     "test_stored_formats.py::test_the_directories_of_a_killed_cluster_open_under_their_partition_map",
     "test_streams_cluster.py",
 )

@@ -146,7 +146,7 @@ impl Consensus {
             stopping: false,
             release_rate: 0,
             unreachable,
-            health: Some(health),
+            health,
         };
         controller.handle_heartbeat(heartbeat, now);
         controller

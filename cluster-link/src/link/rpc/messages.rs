@@ -31,18 +31,18 @@ pub struct PickedMember {
     pub is_online: bool,
 }
 
-/// A cursor in the queues of a group's offline members on one node.
+/// A request or a reply about the messages that a shard holds for a group.
 #[derive(Archive, Deserialize, Serialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backlog {
-    /// Whether the receiver is to redispatch a page. The reply holds the next cursor, and the last page has none.
+    /// Whether it is a request.
     pub is_request: bool,
     /// The hash of the shared subscription.
     pub group: u64,
-    /// The member's shard.
+    /// Always zero; a part of the frame's layout.
     pub shard: u8,
-    /// The index of the member's session.
+    /// The code of what is requested or offered.
     pub member: u32,
-    /// The session, priority and number of the last queue entry that was read.
+    /// Always `None`; a part of the frame's layout.
     pub after: Option<(u64, u8, u64)>,
 }
 

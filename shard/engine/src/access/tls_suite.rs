@@ -42,9 +42,6 @@ const SUITES: [(&str, &str); 32] = [
     (TLS12, "TLS_RSA_WITH_AES_256_CBC_SHA"),
 ];
 
-/// The number of leading suites whose names a node of 0.3.0 can decode.
-const KNOWN_TO_ALL_NODES: u8 = 18;
-
 /// A cipher suite of TLS or TLCP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TlsSuite(NonZeroU8);
@@ -55,11 +52,6 @@ impl TlsSuite {
     pub fn named(name: &str) -> Option<Self> {
         let (_, number) = SUITES.iter().zip(1..).find(|((_, own), _)| *own == name)?;
         NonZeroU8::new(number).map(Self)
-    }
-
-    /// Whether every supported release can decode the suite in a frame.
-    pub(crate) const fn is_known_to_all_nodes(self) -> bool {
-        self.0.get() <= KNOWN_TO_ALL_NODES
     }
 
     /// `tlsv1.2`, `tlsv1.3` or `tlcp`.

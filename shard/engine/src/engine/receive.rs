@@ -1,6 +1,5 @@
 //! Framing, decoding and dispatching the packets of a connection.
 
-use cluster_link::FeatureLevel;
 use wire_message::Instant;
 use wire_mqtt::{
     DecodeError, Frame, Packet, PacketType, Publish, ReasonCode, Side, Version, frame,
@@ -277,7 +276,6 @@ impl Engine {
     #[cold]
     pub(super) fn is_lenient(&self) -> bool {
         self.clients.settings.emqx_compatibility
-            && self.cluster.supports(FeatureLevel::LENIENT_PACKETS)
     }
 
     /// Finds a client's packet at the start of `bytes`.

@@ -8,7 +8,6 @@ mod readers;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster_link::FeatureLevel;
 use shard_replication::{Endpoint, MalformedFrame, PartitionId};
 use store_model::{StreamPosition, stream_client};
 use wire_message::{Instant, ShardId};
@@ -19,7 +18,7 @@ use crate::interface::{
     AdminReply, ControlOutput, ControlRequestId, Fetch, Outputs, RingMessage, StreamBody,
     StreamQuery, StreamReply, StreamRpc,
 };
-use crate::settings::{StreamDefinition, dead_letter_owner};
+use crate::settings::StreamDefinition;
 use crate::streams::limits::{HEARTBEAT, QUERIES_MAX, QUERY_TIMEOUT, TICK};
 use crate::streams::{Catalog, Requester};
 
@@ -105,17 +104,15 @@ impl Engine {
                 self.route_stream_rpc(None, rpc, out);
             }
         }
-        if self.cluster.supports(FeatureLevel::STREAM_METADATA) {
-            for (name, requester, body) in self.clients.streams.readers.report_offline(now) {
-                let rpc = StreamRpc {
-                    name,
-                    shard: self.info.shard,
-                    requester,
-                    sequence: 0,
-                    body,
-                };
-                self.route_stream_rpc(None, rpc, out);
-            }
+        for (name, requester, body) in self.clients.streams.readers.report_offline(now) {
+            let rpc = StreamRpc {
+                name,
+                shard: self.info.shard,
+                requester,
+                sequence: 0,
+                body,
+            };
+            self.route_stream_rpc(None, rpc, out);
         }
         self.clients.streams.is_ticking = is_used;
         if is_used {
@@ -134,16 +131,11 @@ impl Engine {
     ) -> Option<AdminReply> {
         let streams = &mut self.clients.streams;
         let is_known = if matches!(query, StreamQuery::Command(_)) {
-            self.info.store.is_some() && self.cluster.supports(FeatureLevel::STREAM_METADATA)
+            self.info.store.is_some()
         } else {
             streams.catalog.find(&name).is_some()
         };
         if !is_known {
-            return Some(AdminReply::Stream(Box::new(StreamReply::Unknown)));
-        }
-        if dead_letter_owner(&name).is_some()
-            && !self.cluster.supports(FeatureLevel::DEAD_LETTER_QUEUES)
-        {
             return Some(AdminReply::Stream(Box::new(StreamReply::Unknown)));
         }
         if streams.queries.len() >= QUERIES_MAX {
@@ -273,12 +265,7 @@ impl Engine {
     /// Whether this shard would have loaded the stream if it were stored.
     pub(crate) fn leads_stream(&self, name: &str) -> bool {
         let (shard, partition) = self.stream_home(name);
-        // Level 1 only: its nodes would take a dead-letter queue for an undeclared stream.
-        let is_supported = dead_letter_owner(name).is_none()
-            || self.cluster.supports(FeatureLevel::DEAD_LETTER_QUEUES);
-        is_supported
-            && shard == self.info.shard
-            && self.cluster.serves_partition(partition.map(|it| it.0))
+        shard == self.info.shard && self.cluster.serves_partition(partition.map(|it| it.0))
     }
 
     pub(super) fn unload_streams(&mut self, lost: &BTreeSet<PartitionId>, out: &mut Outputs) {

@@ -27,7 +27,7 @@ pub enum StreamQuery {
     Settle(u64, Vec<u64>),
     /// Answered with [`StreamReply::Stats`] once the stream stores the publishes of all nodes.
     Stats,
-    /// Answered with [`StreamReply::Stored`], or with [`StreamReply::Unknown`] below feature level 2.
+    /// Answered with [`StreamReply::Stored`], or with [`StreamReply::Unknown`] without a store.
     Command(StreamCommand),
 }
 

@@ -7,13 +7,6 @@ use wire_mqtt::AckKind;
 use super::discard::{Discard, Discards};
 use super::refusal::RefusalCause;
 
-/// Released metrics that nothing counts. They are exported as zero, so that queries keep working.
-const RETIRED: [&str; 3] = [
-    "messages.nodes.passed_on",
-    "session.left_behind",
-    "session.merged",
-];
-
 macro_rules! counters {
     ($($(#[doc = $help:literal])+ $field:ident = $name:literal,)+) => {
         /// Counters of one shard since its start: plain integers, read by message.
@@ -30,12 +23,11 @@ macro_rules! counters {
             /// The dotted name, description and value of every counter.
             pub fn iter(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
                 let live = [$(($name, concat!($($help),+).trim_ascii_start(), self.$field),)+];
-                let retired = RETIRED.map(|name| (name, "Always zero; kept for compatibility.", 0));
                 let refusals = RefusalCause::ALL.iter().map(|cause| cause.metric()).zip(self.refusals);
                 let refusals = refusals.map(|((name, help), count)| (name, help, count));
                 let discards = Discard::ALL.iter().map(|it| (it.metric(), self.discards.metric_value(*it)));
                 let discards = discards.map(|((name, help), count)| (name, help, count));
-                live.into_iter().chain(refusals).chain(discards).chain(retired)
+                live.into_iter().chain(refusals).chain(discards)
             }
 
             /// Adds another shard's counters to these.

@@ -20,7 +20,6 @@ const REPORT: u64 = 6;
 const APPEND: u64 = 16;
 const SETTLE: u64 = 17;
 
-// These need `FeatureLevel::STREAM_METADATA`.
 const APPLY_LIMITS: u64 = 32;
 const DELETE: u64 = 33;
 const DESCRIBE: u64 = 34;

@@ -31,8 +31,6 @@ pub(crate) struct Leader {
     pub(crate) loaded_at: Instant,
     pub(crate) log: Log,
     pub(crate) lifecycle: Lifecycle,
-    /// Level 1 only: false while other nodes would not understand a topic index or a reset.
-    pub(crate) is_upgraded: bool,
     indexer: Indexer,
     /// The senders of commands, who wait until the stream is committed. A tick forgets them, since they repeat.
     commands: BTreeSet<Requester>,
@@ -81,7 +79,6 @@ impl Leader {
             loaded_at: now,
             log,
             lifecycle: Lifecycle::default(),
-            is_upgraded: false,
             indexer: Indexer::default(),
             commands: BTreeSet::new(),
             requests: Requests::default(),
@@ -277,9 +274,8 @@ impl Leader {
             fetch.position.start = StreamStart::Offset(first);
             fetch.delivered = fetch.delivered.and(reset);
         }
-        let is_reset = reset.is_some() && self.is_upgraded;
         self.requests
-            .fetch(from, fetch, (after, is_reset), head, now);
+            .fetch(from, fetch, (after, reset.is_some()), head, now);
     }
 
     pub(crate) fn tick(&mut self, now: Instant, store: &mut Persistence) {
@@ -287,8 +283,6 @@ impl Leader {
         self.indexer.tick();
         self.requests.expire(now);
         let queue = self.definition.as_ref().and_then(|it| it.queue.as_ref());
-        // Level 1 only: the timeout cannot be raised yet, so long jobs must not meet its default.
-        let queue = queue.filter(|_| self.is_upgraded);
         let ack_timeout = queue.map_or(Duration::MAX, |it| it.ack_timeout);
         self.queue.expire(ack_timeout, now, &mut self.log);
         self.log.checkpoint(store);
@@ -318,16 +312,13 @@ impl Leader {
     /// [`Self::advance`] deletes them.
     pub(crate) fn take_dead_letters(
         &mut self,
-        has_dead_letter_queues: bool,
         now: Instant,
         store: &mut Persistence,
     ) -> Vec<Arc<Message>> {
         let Some(queue) = self.definition.as_ref().and_then(|it| it.queue.as_ref()) else {
             return Vec::new();
         };
-        let dead = self
-            .queue
-            .requeue((queue, has_dead_letter_queues), now, &mut self.log, store);
+        let dead = self.queue.requeue(queue, now, &mut self.log, store);
         let topic = queue.dead_letter_topic.as_ref();
         dead.iter()
             .filter_map(|it| Some(dead_letter(it, &self.name, topic?.as_ref(), now)))
@@ -410,7 +401,7 @@ impl Leader {
                     (end < committed).then_some(((end, committed), StreamScan::Superseded))
                 }
                 Job::Fill => self.queue.start_read(&definition.filter, &self.log),
-                Job::Index if !self.is_upgraded || store.journal().is_congested() => None,
+                Job::Index if store.journal().is_congested() => None,
                 Job::Index => self.indexer.next_read(&self.log.head, end),
                 Job::Trim => self
                     .excess(definition, end, wall)

@@ -17,7 +17,7 @@ const EPOCH_END: u64 = 1 << 43;
 
 #[derive(Debug, Default)]
 pub(crate) struct Lifecycle {
-    /// `None` until it is declared at feature level 2.
+    /// `None` until it is declared.
     metadata: Option<StreamMetadata>,
     undeclared_at: Option<UnixMillis>,
     /// The immutable field in which the declaration differs.

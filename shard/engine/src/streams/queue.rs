@@ -217,11 +217,9 @@ impl Queue {
     }
 
     /// Stores the counts of failed deliveries. Removes and returns the messages for the dead-letter topic.
-    ///
-    /// Unless the cluster `has_dead_letter_queues`, a queue without that topic retries beyond its delivery limit.
     pub(super) fn requeue(
         &mut self,
-        (settings, has_dead_letter_queues): (&QueueDefinition, bool),
+        settings: &QueueDefinition,
         now: Instant,
         log: &mut Log,
         store: &mut Persistence,
@@ -242,7 +240,7 @@ impl Queue {
                 dead.push(record);
                 continue;
             }
-            if is_exhausted && has_dead_letter_queues {
+            if is_exhausted {
                 self.exhausted.insert(record.offset);
             } else {
                 log.head.redeliveries += 1;

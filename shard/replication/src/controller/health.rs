@@ -50,10 +50,8 @@ pub struct Health {
     /// Its Unix time.
     pub wall_ms: u64,
     /// Whether its path to any node is [flapping](super::FlapDetector).
-    #[serde(default)]
     pub is_flapping: bool,
     /// The number of nodes to which it has recently lost a connection.
-    #[serde(default)]
     pub lossy_paths: usize,
 }
 

@@ -3,7 +3,7 @@
 use core::num::NonZeroU16;
 use std::collections::BTreeSet;
 
-use cluster_link::{FeatureLevel, NodeId};
+use cluster_link::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{Leader, Move, PartitionId, Version, encoding};
@@ -38,7 +38,7 @@ pub struct Registration {
     /// Zero, unless the process has used a different map before. The map that it joins then skips
     /// past this version, because epochs must not decrease.
     pub min_version: Version,
-    /// The number of its shards. Level 1 only: a map has none, which counts as one.
+    /// The number of its shards. A stored map of level 1 has none, which counts as one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<NonZeroU16>,
 }
@@ -48,14 +48,6 @@ impl Registration {
     #[must_use]
     pub const fn start(&self) -> (Incarnation, Version) {
         (self.member.incarnation, self.min_version)
-    }
-
-    /// What a map of that level records. Level 1 only: 0.3.0 would drop the shards, and derive another map.
-    pub(crate) fn at_level(&self, level: FeatureLevel) -> Self {
-        Self {
-            shards: self.shards.filter(|_| level >= FeatureLevel::SHARD_BALANCE),
-            ..self.clone()
-        }
     }
 }
 

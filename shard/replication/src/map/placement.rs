@@ -40,8 +40,8 @@ impl PartitionMap {
     /// Whether a partition has too few live replicas to commit, and one that another can be copied from.
     fn needs_substitute(&self, partition: &Partition) -> bool {
         let is_live = |id: &NodeId| self.live_node(*id).is_some();
-        // Level 1 only: the check of the level.
-        self.level >= FeatureLevel::SELF_HEALING
+        // A replay of level 1 places none.
+        self.level > FeatureLevel::FIRST
             && partition.replicas.iter().filter(|it| is_live(it)).count() < partition.min_isr
             && partition.isr.iter().any(is_live)
     }

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use cluster_link::FeatureLevel;
-
 use super::{MapError, Partition, PartitionId, PartitionMap, Version};
 
 impl PartitionMap {
@@ -18,7 +16,7 @@ impl PartitionMap {
         let mut blocked = self.select(|it| {
             it.isr.len() < it.min_isr || it.isr.iter().any(|id| self.live_node(*id).is_none())
         });
-        let is_useful = self.can_suspend() && blocked.len() < self.partitions.len();
+        let is_useful = blocked.len() < self.partitions.len();
         // The state changes only with a leader epoch.
         blocked.retain(|id| {
             self.partition(*id)
@@ -37,7 +35,7 @@ impl PartitionMap {
         }
         let changed = &self.suspended() ^ partitions;
         let leaderless = self.select(|it| it.leader.is_none());
-        if changed.is_empty() || !changed.is_disjoint(&leaderless) || !self.can_suspend() {
+        if changed.is_empty() || !changed.is_disjoint(&leaderless) {
             return Err(MapError::Stale);
         }
         for id in changed {
@@ -49,18 +47,6 @@ impl PartitionMap {
             self.appoint(id.0.into(), leader.member, Version(self.version.0 + 1));
         }
         Ok(())
-    }
-
-    /// Whether new leaders can begin to serve. Level 2 only, and below: they wait until every partition has one.
-    #[must_use]
-    pub fn can_be_adopted(&self) -> bool {
-        self.level >= FeatureLevel::PARTITION_MARKS
-            || self.partitions.iter().all(|it| it.leader.is_some())
-    }
-
-    fn can_suspend(&self) -> bool {
-        // Level 1 only: the check of the level.
-        self.level >= FeatureLevel::SELF_HEALING && self.can_be_adopted()
     }
 
     fn select(&self, is_selected: impl Fn(&Partition) -> bool) -> BTreeSet<PartitionId> {

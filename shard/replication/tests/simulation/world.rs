@@ -11,7 +11,7 @@ use wire_message::Instant;
 use super::node::Node;
 use super::oracle::Oracle;
 use super::random::Random;
-use crate::nodes::{TIMEOUT, registration};
+use crate::nodes::{TIMEOUT, healthy, registration};
 
 pub(super) const PARTITIONS: u16 = 2;
 const TICK: Duration = Duration::from_millis(10);
@@ -153,7 +153,7 @@ impl World {
                 registration: node.registration.clone(),
                 store_failed: false,
                 stopping: false,
-                health: None,
+                health: healthy(),
                 release_rate: 0,
                 unreachable: lasting.map(|((_, to), _)| *to).collect(),
             };

@@ -46,7 +46,6 @@ pub(crate) fn write_log(
 pub(crate) fn replicate(index: u64, operations: Vec<Operation>) -> Vec<Operation> {
     let mut all = Vec::new();
     let mut encoder = LogEncoder::new(WallClock::default());
-    encoder.set_pooling(true);
     let entries = encoder.encode(operations, NEXT, &mut all);
     let pooled = encoder.take_pooled().unwrap_or_default();
     for (partition, data) in entries {

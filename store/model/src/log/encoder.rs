@@ -18,7 +18,7 @@ use crate::{
 pub struct LogEncoder {
     writer: Writer,
     /// The pooled messages of the last entries; `None` while bodies are not pooled.
-    pooled: Option<BTreeMap<BodyDigest, PooledBody>>,
+    pooled: BTreeMap<BodyDigest, PooledBody>,
 }
 
 impl LogEncoder {
@@ -27,7 +27,7 @@ impl LogEncoder {
     pub const fn new(clock: WallClock) -> Self {
         Self {
             writer: Writer::new(clock, Number(0), 0),
-            pooled: None,
+            pooled: BTreeMap::new(),
         }
     }
 
@@ -36,17 +36,9 @@ impl LogEncoder {
         self.writer.set_clock(clock);
     }
 
-    /// Sets whether large messages for several partitions are pooled, which all replicas must support.
-    pub fn set_pooling(&mut self, is_on: bool) {
-        self.pooled = is_on.then(BTreeMap::new);
-    }
-
     /// Takes the messages that the encoded entries link to.
     pub fn take_pooled(&mut self) -> Option<BTreeMap<BodyDigest, PooledBody>> {
-        self.pooled
-            .as_mut()
-            .filter(|it| !it.is_empty())
-            .map(core::mem::take)
+        (!self.pooled.is_empty()).then(|| core::mem::take(&mut self.pooled))
     }
 
     /// Moves the local operations to `local`, and encodes the others into one entry per partition, in ascending
@@ -60,11 +52,10 @@ impl LogEncoder {
         let mut buffers = BTreeMap::new();
         for operation in operations {
             if let Operation::Enqueue(enqueue) = &operation
-                && let Some(pooled) = &mut self.pooled
                 && is_pooled(enqueue)
             {
                 let body = self.writer.enqueue_pooled(enqueue, next, &mut buffers);
-                pooled.insert(body.digest, body);
+                self.pooled.insert(body.digest, body);
                 continue;
             }
             let mut route = |operation| match partition_of(&operation) {

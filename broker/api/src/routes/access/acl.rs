@@ -103,7 +103,7 @@ impl From<Existing> for OnExisting {
 impl From<RulesError> for Problem {
     fn from(error: RulesError) -> Self {
         let code = match error {
-            RulesError::Full | RulesError::ListFull(_) => ErrorCode::BadRequest,
+            RulesError::ListFull(_) => ErrorCode::BadRequest,
             RulesError::Busy | RulesError::Incomplete(..) | RulesError::Io(_) => {
                 ErrorCode::ServiceUnavailable
             }

@@ -202,9 +202,7 @@ fn banned_by(name: &str) -> Result<BannedBy, Problem> {
 impl From<BanError> for Problem {
     fn from(error: BanError) -> Self {
         let code = match error {
-            BanError::Full | BanError::TooManyPatterns | BanError::Invalid(_) => {
-                ErrorCode::BadRequest
-            }
+            BanError::TooManyPatterns | BanError::Invalid(_) => ErrorCode::BadRequest,
             BanError::Io(_) => ErrorCode::ServiceUnavailable,
         };
         Self::new(code, error.to_string())

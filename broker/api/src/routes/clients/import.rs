@@ -20,7 +20,7 @@ use super::{find, stored};
 use crate::request::{Audited, Body, PathParams, Problem, time};
 use crate::routes::context::Context;
 use crate::routes::messages::publish::{
-    Message, TopicLimits, check_feature_level, check_import_scope, check_length, publish_requests,
+    Message, TopicLimits, check_import_scope, check_length, publish_requests,
 };
 
 /// How far the other broker's clock may be ahead. A later disconnect time is refused.
@@ -86,8 +86,6 @@ pub(crate) async fn import_session(
     let broker = &context.broker;
     let mut copy = body.validate(&client, broker.is_emqx_compatible())?;
     let messages = publish_requests(body.messages, TopicLimits::new(broker).for_queue())?;
-    let topics = messages.iter().map(|it| it.topic.as_str());
-    check_feature_level(broker, topics.chain([copy.client.as_str()]))?;
     let mut messages: Vec<_> = messages.into_iter().map(Arc::new).collect();
     let [hash, ..] = hasher.hash_one(&client).to_le_bytes();
     let _guard = locks[usize::from(hash) % locks.len()].lock().await;

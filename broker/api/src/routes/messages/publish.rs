@@ -14,8 +14,7 @@ use wire_message::ShardId;
 use wire_mqtt::ReasonCode;
 
 pub(crate) use self::message::{
-    Encoding, Message, TopicLimits, check_feature_level, check_length, publish_request,
-    publish_requests,
+    Encoding, Message, TopicLimits, check_length, publish_request, publish_requests,
 };
 use crate::auth::Scope;
 use crate::request::{Body, ErrorCode, Problem};
@@ -92,7 +91,6 @@ async fn publish_all(
     broker: &BrokerHandle,
     requests: Vec<PublishRequest>,
 ) -> Result<Vec<Published>, Problem> {
-    check_feature_level(broker, requests.iter().map(|it| it.topic.as_str()))?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let first = now.unwrap_or_default().as_nanos();
     let count = requests.len();

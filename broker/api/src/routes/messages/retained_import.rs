@@ -10,9 +10,7 @@ use shard_engine::limits::ADMIN_ROWS_MAX;
 use shard_engine::{AdminQuery, AdminReply, NotRetained, PublishRequest, RetainedCopy};
 use utoipa::{IntoParams, ToSchema};
 
-use super::publish::{
-    Message, TopicLimits, check_feature_level, check_import_scope, publish_request,
-};
+use super::publish::{Message, TopicLimits, check_import_scope, publish_request};
 use crate::request::{Body, Parameters, Problem};
 use crate::routes::context::Context;
 
@@ -71,8 +69,6 @@ pub(crate) async fn import_retained(
             }),
         }
     }
-    let topics = copies.iter().map(|it| it.message.topic.as_str());
-    check_feature_level(&context.broker, topics)?;
     let mut copies = copies.into_iter().peekable();
     while copies.peek().is_some() {
         let batch = copies.by_ref().take(ADMIN_ROWS_MAX).collect();

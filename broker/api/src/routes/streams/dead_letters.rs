@@ -9,19 +9,8 @@ use super::messages::{NoRange, Range, RangeQuery, StreamMessages, no_leader, rea
 use crate::request::{Parameters, PathParams, Problem};
 use crate::routes::integration::dead_letters::DeadLetterChange;
 
-/// Whether every node knows dead-letter queues, and the settings of queues that came with them.
-pub(super) fn are_supported(broker: &BrokerHandle) -> bool {
-    broker
-        .cluster()
-        .is_none_or(|it| it.features.has_dead_letter_queues())
-}
-
 fn find(broker: &BrokerHandle, name: &str) -> Result<StreamDefinition, Problem> {
-    let queue = Kind { is_queue: true }.find(broker, name)?;
-    let message = "queues keep dead letters from feature level 2 on; upgrade all nodes first";
-    are_supported(broker)
-        .then_some(queue)
-        .ok_or_else(|| Problem::bad_request(message))
+    Kind { is_queue: true }.find(broker, name)
 }
 
 declare!(list_queue_dead_letters: access = Administrator, scope = Connections, cluster = Local);

@@ -144,7 +144,7 @@ impl Stream {
         }
     }
 
-    /// The settings of a queue that need feature level 2.
+    /// The settings with which a queue delivers and retries.
     fn of_delivery(queue: &QueueDefinition) -> Self {
         let interval = |time: Duration| {
             Some(if time < Duration::MAX {
@@ -220,17 +220,6 @@ impl From<StreamStats> for StreamState {
             dropped: stats.dropped,
         }
     }
-}
-
-/// Removes the settings of feature level 2 that have their defaults, and returns one of the others.
-pub(super) fn remove_defaults(document: &mut Value) -> Option<String> {
-    let defaults = Stream::of_delivery(&QueueDefinition::default()).merge_into(Value::Null);
-    let fields = document.as_object_mut()?;
-    fields.retain(|name, value| defaults.get(name) != Some(&*value));
-    fields
-        .keys()
-        .find(|name| defaults.get(name.as_str()).is_some())
-        .cloned()
 }
 
 /// Merges objects at any depth, and skips fields that are null.

@@ -19,7 +19,6 @@ use tracing::warn;
 
 use self::list::{BanId, BanList};
 use super::changed_names::ChangedNames;
-use super::legacy_limits::{BANS_MAX, LegacyLimits};
 use super::lww_map::{LwwMap, RemoteChanges};
 use crate::clock::wall_time;
 use crate::process::MemoryAllowance;
@@ -64,11 +63,6 @@ pub struct Ban {
 /// Why a change to the ban list failed. The list is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum BanError {
-    /// An older node could not handle more bans.
-    #[error(
-        "the limit of {BANS_MAX} bans is reached, which applies below feature level 3; upgrade all nodes first"
-    )]
-    Full,
     /// The limit on bans by regular expression is reached.
     #[error("the limit of {PATTERNS_MAX} bans by regular expression is reached")]
     TooManyPatterns,
@@ -91,7 +85,6 @@ pub struct BanStore {
     write_lock: Mutex<()>,
     /// `None` if the bans are not persisted.
     map: Option<LwwMap>,
-    pub(super) legacy_limits: LegacyLimits,
     pub(super) changed: ChangedNames,
 }
 
@@ -371,9 +364,6 @@ impl BanStore {
             .filter(|(by, who)| self.find(*by, who, now).is_none());
         let new: Vec<_> = new.map(|(by, _)| *by).collect();
         let list = read_locked(&self.list);
-        if self.legacy_limits.are_in_force() && list.active_count(now) + new.len() > BANS_MAX {
-            return Err(BanError::Full);
-        }
         let kinds = [BannedBy::ClientIdPattern, BannedBy::UsernamePattern];
         let patterns = new.iter().filter(|by| by.is_pattern()).count();
         if patterns > 0 && list.active(&kinds, now).count() + patterns > PATTERNS_MAX {

@@ -16,7 +16,6 @@ use shard_engine::{LoadedRules, RuleChanges as _, StoredRules};
 use self::interner::Interner;
 use self::record::{LIST_RULES_MAX, damaged, key, split_key};
 use super::changed_names::ChangedNames;
-use super::legacy_limits::{LegacyLimits, RULES_MAX};
 use super::lww_map::LwwMap;
 use crate::sync::read_locked;
 
@@ -59,11 +58,6 @@ pub enum RulesChange {
 /// Why a change to the rules failed. Except for [`Self::Incomplete`], the rules are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RulesError {
-    /// An older node could not hold the rules.
-    #[error(
-        "the rules would exceed the limit of {RULES_MAX}, in number or in size, which applies below feature level 3; upgrade all nodes first"
-    )]
-    Full,
     /// The named list would be too long.
     #[error("{0} would have more than {LIST_RULES_MAX} rules")]
     ListFull(String),
@@ -91,12 +85,11 @@ pub struct RuleStore {
     acl: RwLock<DynamicAcl>,
     /// Like `acl`, but replaced before the write, so that it knows every change that a read can see.
     staged: RwLock<DynamicAcl>,
-    /// Serializes changes. It holds the total weight of the rules, once `legacy_limits` has needed that.
-    writer: Mutex<Option<usize>>,
+    /// Serializes changes.
+    writer: Mutex<()>,
     /// The version that all sessions of all shards have.
     applied: Mutex<u32>,
     applied_changed: Condvar,
-    pub(super) legacy_limits: LegacyLimits,
     pub(super) changed: ChangedNames,
 }
 

@@ -24,8 +24,6 @@ pub(super) struct Peers {
     broker: BrokerHandle,
     members: Vec<MemberView>,
     pub(super) failed: Vec<NodeFailure>,
-    /// How many of those failed because they do not know the request.
-    pub(super) outdated: usize,
 }
 
 impl Peers {
@@ -37,7 +35,6 @@ impl Peers {
             broker: broker.clone(),
             members,
             failed: Vec::new(),
-            outdated: 0,
         }
     }
 
@@ -56,14 +53,10 @@ impl Peers {
         let (results, mut answers) = (join_all(pending).await, Vec::new());
         for (member, result) in members.into_iter().zip(results) {
             let reason = match result {
-                Ok(Ok(Some(answer))) => {
+                Ok(Ok(answer)) => {
                     answers.push(answer);
                     self.members.push(member);
                     continue;
-                }
-                Ok(Ok(None)) => {
-                    self.outdated += 1;
-                    "it does not know this request; it may run an earlier version".to_owned()
                 }
                 Ok(Err(reason)) => reason,
                 Err(_) => "it did not answer in time".to_owned(),
@@ -74,13 +67,12 @@ impl Peers {
         answers
     }
 
-    /// `None` if the node does not know the request.
     async fn ask_one<T: DeserializeOwned>(
         &self,
         member: &MemberView,
         path: &str,
         body: Bytes,
-    ) -> Result<Option<T>, String> {
+    ) -> Result<T, String> {
         if member.state == MemberState::Down {
             return Err("it is down".to_owned());
         }
@@ -91,7 +83,7 @@ impl Peers {
         let body = response.map_err(|error| error.to_string())?.into_body();
         let bytes = to_bytes(body, ANSWER_BYTES_MAX).await;
         let answer = serde_json::from_slice(&bytes.map_err(|error| error.to_string())?);
-        answer.ok().transpose()
+        answer.map_err(|error| format!("its answer is invalid: {error}"))?
     }
 }
 

@@ -103,18 +103,13 @@ impl Removal {
     ///
     /// # Errors
     ///
-    /// If a shard does not answer, the bans can't be added, or a node of an earlier version would publish the wills.
+    /// If a shard does not answer, or the bans can't be added.
     pub async fn ban(
         &mut self,
         sessions: &Sessions,
         users: &[Box<str>],
         author: &str,
     ) -> io::Result<()> {
-        if self.peers.outdated > 0 {
-            return Err(io::Error::other(
-                "a node runs a version before 0.6.0; upgrade it first",
-            ));
-        }
         // Clients that stay connected must keep their wills.
         let (store, added) = (self.broker.bans(), bans(sessions, users, author)?);
         let room = tokio::task::spawn_blocking(move || store.check_room(&added, wall_time()));

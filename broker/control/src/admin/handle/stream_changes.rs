@@ -125,15 +125,8 @@ impl Change {
             || "messages".to_owned(),
             |it| format!("{} messages", it.messages),
         );
-        let when = if *reply == StreamReply::Unknown {
-            // Level 1 only.
-            "at once".to_owned()
-        } else {
-            format!(
-                "in {} hours, unless this is undone",
-                STREAM_GRACE_PERIOD.as_secs() / 3600
-            )
-        };
+        let hours = STREAM_GRACE_PERIOD.as_secs() / 3600;
+        let when = format!("in {hours} hours, unless this is undone");
         let Some(new) = &self.new else {
             return Some(format!(
                 "`{name}` is no longer declared and stops storing: its {messages} are deleted {when}"

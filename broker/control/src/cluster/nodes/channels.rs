@@ -9,7 +9,6 @@ use std::time::Instant;
 
 use broker_consensus::next_tick;
 use cluster_link::NodeId;
-use cluster_link::link::LinkIdentity;
 use futures_util::future::join_all;
 use shard_replication::{FlapDetector, Incarnation, Mesh};
 use shard_runtime::{ChannelHandle, ClusterCommand};
@@ -110,7 +109,7 @@ impl Nodes {
         let channels = table.channels(identity.node).filter(|_| !self.has_left());
         let channels = channels.ok_or_else(refused)?;
         let (own, handle) = ChannelHandle::pair();
-        channels.mesh = Some(self.mesh_with(&identity));
+        channels.mesh = Some(Mesh::new(self.shards, identity.shards.into()));
         channels.flaps.set_incarnation(Incarnation(partner.run));
         let replaced = channels
             .handles
@@ -123,12 +122,6 @@ impl Nodes {
             ClusterCommand::Channel(identity.node, connection, handle),
         );
         Ok(())
-    }
-
-    fn mesh_with(&self, other: &LinkIdentity) -> Mesh {
-        let supported = other.levels.unwrap_or_default().supported;
-        let level = supported.min(self.own.level.release.level);
-        Mesh::new(self.shards, other.shards.into(), level)
     }
 
     /// The nodes with which a channel or a link was missing in all calls during the last `duration`, or is lost again and again.
@@ -231,30 +224,5 @@ async fn connect_missing(
         };
         let peer = timeout(HANDSHAKE_TIMEOUT, Box::pin(connecting)).await??;
         nodes.add_channel(local, peer)?;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use cluster_link::{FeatureLevel, Levels};
-
-    use super::*;
-    use crate::cluster::nodes::tests::nodes;
-
-    #[test]
-    fn only_a_node_of_level_1_needs_a_channel_between_different_shards() {
-        let (nodes, _commands) = nodes();
-        let own = nodes.identity(ShardId(0));
-        let pinned = Levels {
-            supported: FeatureLevel::FIRST,
-            active: FeatureLevel::FIRST,
-        };
-        for (levels, first) in [(own.levels, 1), (Some(pinned), 0), (None, 0)] {
-            let channels = Channels {
-                mesh: Some(nodes.mesh_with(&LinkIdentity { levels, ..own })),
-                ..Channels::default()
-            };
-            assert_eq!(channels.missing(ShardId(1)), Some(ShardId(first)));
-        }
     }
 }

@@ -82,6 +82,7 @@ pub(in crate::cluster) fn other(run: u64, weight: u16) -> Member {
     let address = "127.0.0.1:1".parse().unwrap_or_else(|_| unreachable!());
     let mut profile = Profile::new("other", address);
     profile.weight = weight;
+    latest().announce(&mut profile);
     Member {
         node: OTHER,
         run,
@@ -92,7 +93,7 @@ pub(in crate::cluster) fn other(run: u64, weight: u16) -> Member {
 /// Whether this incarnation of the other node may connect.
 fn admits(nodes: &Nodes, run: u64) -> bool {
     nodes.admits(&LinkIdentity {
-        levels: None,
+        levels: nodes.own.level.levels(),
         node: OTHER,
         run,
         shard: 0,
@@ -231,7 +232,7 @@ async fn a_full_table_reuses_the_number_of_a_forgotten_node() {
     while commands.try_recv().is_ok() {}
     // The new node keeps connecting, but gossip raises no second event for it.
     let identity = LinkIdentity {
-        levels: None,
+        levels: nodes.own.level.levels(),
         node: new.node,
         run: new.run,
         shard: 0,
@@ -275,31 +276,56 @@ async fn a_node_is_replaced_by_a_live_one_of_its_name_unless_that_is_the_default
 }
 
 #[tokio::test]
-async fn a_node_below_the_feature_level_is_down_until_it_is_upgraded() {
-    let (nodes, _sent) = nodes();
-    let (old, gate) = (other(1, 100), &nodes.own.level);
+async fn a_node_before_the_previous_release_is_disconnected_until_it_is_upgraded() {
+    let (nodes, mut sent) = nodes();
+    let gate = &nodes.own.level;
     let counts = || (nodes.view().count(MemberState::Up), gate.refused().len());
+    let identity = LinkIdentity {
+        node: OTHER,
+        ..nodes.identity(ShardId(0))
+    };
+    // Its handshake states the same levels as that of the previous release.
+    gate.check(&identity).unwrap();
+    let peer = nodes.incarnation(&identity).unwrap().peer;
+    while sent.try_recv().is_ok() {}
+
+    let mut old = other(1, 100);
+    Arc::make_mut(&mut old.profile).tags = ["version=0.5.0".into(), "level=3".into()].into();
     nodes.up(&old);
-    assert_eq!(counts(), (1, 0));
-    assert_eq!(nodes.supported_level(OTHER), Some(FeatureLevel::FIRST));
-
-    gate.resume(FeatureLevel::LATEST).unwrap();
-    nodes.review(core::iter::once(old));
     assert_eq!(counts(), (0, 1));
-    assert!(gate.check(None).is_err());
-    assert!(
-        nodes
-            .view()
-            .text()
-            .contains("version 0.3.0, supports level 1: refused")
-    );
+    assert!(matches!(sent.try_recv(), Ok((_, ClusterCommand::Down(it))) if it == peer));
+    let reason = gate.until_refused(OTHER).await;
+    assert!(reason.starts_with("it runs Skein 0.5.0, and this node runs Skein 1.2.3"));
+    assert_eq!(gate.check(&identity).unwrap_err().to_string(), reason);
+    assert!(nodes.view().text().contains(&reason));
 
-    let mut upgraded = other(2, 100);
-    latest().announce(Arc::make_mut(&mut upgraded.profile));
-    nodes.up(&upgraded);
+    nodes.up(&other(2, 100));
     assert_eq!(counts(), (1, 0));
+    gate.check(&identity).unwrap();
     nodes.down(OTHER);
     assert_eq!(nodes.supported_level(OTHER), None);
+}
+
+#[tokio::test]
+async fn a_node_is_down_once_the_feature_level_has_passed_it() {
+    let (nodes, _sent) = nodes();
+    let (gate, member) = (&nodes.own.level, other(1, 100));
+    nodes.up(&member);
+    gate.resume(FeatureLevel(FeatureLevel::LATEST.0 + 1))
+        .unwrap_err();
+    nodes.review(core::iter::once(member));
+    assert_eq!(nodes.view().count(MemberState::Up), 0);
+    assert_eq!(
+        gate.refused()[0].max_feature_level,
+        Some(FeatureLevel::LATEST.0)
+    );
+}
+
+#[test]
+fn a_stored_level_below_the_oldest_is_not_stated() {
+    let gate = LevelGate::new(latest());
+    gate.resume(FeatureLevel::FIRST).unwrap();
+    assert_eq!(gate.levels().active, FeatureLevel::OLDEST);
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::{fs, io};
 
 use broker_consensus::{Applied, CommittedMap, Consensus, MapId};
+use cluster_link::FeatureLevel;
 use shard_replication::{Command, Incarnation, Member, PartitionMap, Registration, Version};
 use shard_runtime::{ClusterCommand, StoreHandle};
 use store_rocks::{decode_map_file, encode_map_file};
@@ -70,8 +71,13 @@ impl MapFollower {
         self.state.borrow().clone()
     }
 
+    /// Whether this node can serve under the map.
+    pub(super) fn accepts(&self, map: &PartitionMap, nodes: &Nodes) -> bool {
+        map.level() >= FeatureLevel::OLDEST && self.check(map, nodes).is_ok()
+    }
+
     /// Fails if this node is configured for another number of partitions, or has more shards than that.
-    pub(super) fn check(&self, map: &PartitionMap, nodes: &Nodes) -> io::Result<()> {
+    fn check(&self, map: &PartitionMap, nodes: &Nodes) -> io::Result<()> {
         let (count, shards) = (map.partition_count(), nodes.shards().count());
         Err(io::Error::other(match self.partitions {
             Some(own) if own != count => {
@@ -92,7 +98,7 @@ impl MapFollower {
                 Some(id) => {
                     id != it.id || Some(it.map.version()) > last.as_ref().map(|it| it.version())
                 }
-                None if self.check(&it.map, &nodes).is_err() => true,
+                None if !self.accepts(&it.map, &nodes) => true,
                 // An empty store stays empty until the map knows of it, so that a restart declares the loss again.
                 None => {
                     it.map.live_node(own.member.node).map(Registration::start) == Some(own.start())
@@ -100,7 +106,9 @@ impl MapFollower {
             };
             let has_new = |applied: &Applied| applied.state.partitions.as_ref().is_some_and(is_new);
             let applied = consensus.wait_for(has_new).await;
-            if let Some(next) = &applied.state.partitions
+            if applied.state.level() < FeatureLevel::OLDEST {
+                until_raised(&consensus, applied.state.level()).await;
+            } else if let Some(next) = &applied.state.partitions
                 && let Err(error) = self.follow(next, &mut last, &nodes).await
             {
                 error!(code = "partition_map_refused", %error, "This node can't follow the cluster's partition map");
@@ -188,6 +196,19 @@ impl MapFollower {
         self.state.send_replace((None, own));
         Ok(())
     }
+}
+
+/// Waits until the controller has raised a map of an earlier release, under which the shards cannot run.
+async fn until_raised(consensus: &Consensus, level: FeatureLevel) {
+    info!(
+        code = "feature_level_awaited",
+        feature_level = level.0,
+        needed = FeatureLevel::OLDEST.0,
+        "Persistent clients are refused until an upgraded majority of the core nodes has raised the feature level"
+    );
+    consensus
+        .wait_for(|it| it.state.level() >= FeatureLevel::OLDEST)
+        .await;
 }
 
 /// The ID of the map that the stored partitions belong to. If it is unknown, they are set aside and copied again.

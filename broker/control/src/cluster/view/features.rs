@@ -2,7 +2,7 @@
 
 use core::fmt::Write as _;
 
-use cluster_link::{FeatureLevel, Release};
+use cluster_link::Release;
 use serde::Serialize;
 
 use crate::cluster::RefusedNode;
@@ -14,7 +14,7 @@ pub struct FeaturesView {
     pub level: u16,
     /// This node, and the others that are up or expected back.
     pub nodes: Vec<NodeFeatures>,
-    /// The running nodes that are too old for the level.
+    /// The running nodes that are too old for the cluster.
     pub refused: Vec<RefusedNode>,
 }
 
@@ -40,18 +40,6 @@ impl NodeFeatures {
 }
 
 impl FeaturesView {
-    /// Whether the level lets queues keep dead letters.
-    #[must_use]
-    pub const fn has_dead_letter_queues(&self) -> bool {
-        self.level >= FeatureLevel::DEAD_LETTER_QUEUES.0
-    }
-
-    /// Whether the level lets topics have control characters.
-    #[must_use]
-    pub const fn has_lenient_packets(&self) -> bool {
-        self.level >= FeatureLevel::LENIENT_PACKETS.0
-    }
-
     pub(super) fn text(&self) -> String {
         let mut text = format!("feature level: {}", self.level);
         let highest = self.nodes.iter().map(|it| it.max_feature_level).max();
@@ -72,8 +60,8 @@ impl FeaturesView {
         for node in &self.refused {
             _ = writeln!(
                 text,
-                "  {:<22} version {}, supports level {}: refused at {}",
-                node.name, node.version, node.max_feature_level, node.address
+                "  {:<22} refused at {}: {}",
+                node.name, node.address, node.reason
             );
         }
         text

@@ -18,7 +18,7 @@ pub struct PartitionsView {
     pub version: u64,
     /// The number of partitions.
     pub count: usize,
-    /// The shards that can lead partitions. Level 1 only: each node counts as one.
+    /// The shards that can lead partitions.
     pub shards: usize,
     /// A better number of partitions, if there are too few for the shards.
     pub recommended_count: Option<u16>,

@@ -1,6 +1,5 @@
 //! Opens, feeds, flushes and closes the replication channels and forwarding links of a node.
 
-use cluster_link::FeatureLevel;
 use shard_engine::InboundLinkKey;
 use shard_replication::Mesh;
 use wire_message::{Instant, ShardId};
@@ -26,7 +25,7 @@ impl Node {
     }
 
     fn mesh(&self, other: Process) -> Mesh {
-        Mesh::new(self.shards.len(), other.shards.into(), FeatureLevel::LATEST)
+        Mesh::new(self.shards.len(), other.shards.into())
     }
 
     /// Opens missing connections. Some attempts fail, so that they open in any order.

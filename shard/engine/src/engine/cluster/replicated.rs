@@ -55,7 +55,6 @@ mod wills;
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
-use cluster_link::FeatureLevel;
 use shard_replication::{
     Channels, ClaimMessage, ClaimTable, Command, Endpoint, Incarnation, MalformedFrame,
     PartitionId, ReplicatedStore, ReplicationSettings, Service, Stalls,
@@ -155,8 +154,8 @@ impl Replicated {
         self.producer.watermark()
     }
 
-    pub(crate) fn supports(&self, level: FeatureLevel) -> bool {
-        self.store.map().is_some_and(|it| it.level() >= level)
+    fn has_map(&self) -> bool {
+        self.store.map().is_some()
     }
 
     /// Takes this node's disk pressure, and returns that of the cluster.
@@ -178,7 +177,7 @@ impl Replicated {
             || !self.kept_filters.is_idle()
             || !self.claimant.is_idle()
             || !self.isolation_scan.is_idle()
-            || self.has_will_updates() && !self.will_scan.is_idle()
+            || self.has_map() && !self.will_scan.is_idle()
     }
 
     /// Whether no component has work for the end of the turn, as with traffic between clean sessions.

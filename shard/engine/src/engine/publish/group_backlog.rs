@@ -50,10 +50,10 @@ pub(super) const STEPS_MAX: usize = 64;
 /// The number of ended sessions whose messages wait for a member with room. With more, they move without waiting.
 const ENDED_WAITING_MAX: usize = 64;
 
-/// What a [`Backlog`] frame says. The encoding lets a 0.3.0 node take part, which returns any cursor as a request.
+/// What a [`Backlog`] frame says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Signal {
-    /// As a request: a member has connected. As a reply: the cursor of a 0.3.0 node.
+    /// A request: a member has connected.
     Probe,
     /// As a request: redispatch a page. As a reply: a page is on offer.
     Page,

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use cluster_link::FeatureLevel;
 use shard_topics::{Mark, Presence, SessionIndex, Subscription};
 use store_model::{
     Answer, Number, Operation, PutSubscription, StoredSession, StreamDeclaration, StreamHead,
@@ -70,13 +69,12 @@ impl Engine {
         };
         let declared = self.clients.streams.catalog.find(&name);
         let definition = declared.map(|it| lifecycle.effective(it));
-        let is_upgraded = self.cluster.supports(FeatureLevel::STREAM_METADATA);
         self.arm_streams(now);
         self.clients.streams.leaders.insert(|index| {
             let mut leader =
                 Leader::new(name, Log::new(shard, index, number, head), now, dispatch_at);
             leader.definition = definition;
-            (leader.lifecycle, leader.is_upgraded) = (lifecycle, is_upgraded);
+            leader.lifecycle = lifecycle;
             leader
         })
     }
@@ -242,10 +240,7 @@ impl Engine {
     ) -> Option<()> {
         let leader = self.clients.streams.leaders.at(index)?;
         let (name, partition) = (Arc::clone(&leader.name), leader.log.number.partition());
-        let has_dead_letter_queues = self.cluster.supports(FeatureLevel::DEAD_LETTER_QUEUES);
-        for message in
-            leader.take_dead_letters(has_dead_letter_queues, now, &mut self.clients.store)
-        {
+        for message in leader.take_dead_letters(now, &mut self.clients.store) {
             self.publish_dead_letter(partition, message);
             let leader = self.clients.streams.leaders.at(index)?;
             leader.await_dead_letter(&mut self.clients.store);

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use cluster_link::FeatureLevel;
 use shard_topics::SessionIndex;
 use store_model::Operation;
 
 use crate::engine::Engine;
-use crate::interface::{Outputs, STREAM_GRACE_PERIOD, StreamBody, StreamCommand};
+use crate::interface::{Outputs, StreamBody, StreamCommand};
 use crate::metrics::Discard;
 use crate::streams::limits::{LEASE, UNDECLARED_STORING};
 
@@ -32,19 +31,13 @@ impl Engine {
         index: SessionIndex,
         out: &mut Outputs,
     ) -> Option<()> {
-        let (clients, has_metadata) = (
-            &mut self.clients,
-            self.cluster.supports(FeatureLevel::STREAM_METADATA),
-        );
+        let clients = &mut self.clients;
         let streams = &mut *clients.streams;
         let leader = streams.leaders.at(index)?;
         let (head, wall) = (&leader.log.head, clients.store.clock().at(clients.now));
-        leader.is_upgraded = has_metadata;
         if let Some(declared) = streams.catalog.find(&leader.name) {
-            if has_metadata {
-                let has_tenants = clients.settings.tenant_attribute.is_some();
-                leader.lifecycle.declare(declared, has_tenants, head, wall);
-            }
+            let has_tenants = clients.settings.tenant_attribute.is_some();
+            leader.lifecycle.declare(declared, has_tenants, head, wall);
             let definition = leader.lifecycle.effective(declared);
             leader.definition = Some(Arc::clone(&definition));
             self.set_stream_filter(index, Some(&definition.filter), out);
@@ -53,22 +46,13 @@ impl Engine {
                 leader.definition.take().is_some(),
                 clients.now.since(leader.loaded_at),
             );
-            let is_over = if !has_metadata {
-                // Level 1 only: a deletion is not told apart from the removal of a declaration.
-                was_declared || age >= STREAM_GRACE_PERIOD
-            } else if leader.lifecycle.is_unused(head) && leader.filter.is_none() {
+            let is_over = if leader.lifecycle.is_unused(head) && leader.filter.is_none() {
                 age >= LEASE
             } else {
                 leader.lifecycle.undeclare(wall) && age >= UNDECLARED_STORING
             };
             if is_over {
-                let is_deleted = was_declared && !has_metadata;
-                let reason = if is_deleted {
-                    Discard::Deleted
-                } else {
-                    Discard::Undeclared
-                };
-                return self.delete_stream(index, reason, out);
+                return self.delete_stream(index, Discard::Undeclared, out);
             }
             if was_declared || age >= UNDECLARED_STORING {
                 self.set_stream_filter(index, None, out);

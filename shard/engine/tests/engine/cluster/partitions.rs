@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_link::{FeatureLevel, NodeId};
+use cluster_link::NodeId;
 use shard_replication::{
     Command, Endpoint, Incarnation, Member, Mesh, Move, MoveStep, NodeGeneration, PartitionMap,
     Registration, ReplicationSettings, Version,
@@ -121,11 +121,7 @@ impl Partitions {
             for &there in shards.iter().filter(|it| it.0 != here.0) {
                 let (key, ends) = ((here, there), (runs[here.0], runs[there.0]));
                 let count = u16::try_from(brokers[there.0].engines.len()).expect("few shards");
-                let mesh = Mesh::new(
-                    brokers[here.0].engines.len(),
-                    count.into(),
-                    FeatureLevel::LATEST,
-                );
+                let mesh = Mesh::new(brokers[here.0].engines.len(), count.into());
                 if !mesh
                     .remotes(endpoint(here).shard)
                     .any(|it| it.index() == there.1)

@@ -90,22 +90,6 @@ pub(crate) fn check_length(field: &str, text: &str) -> Result<(), Problem> {
     )))
 }
 
-/// Refuses control characters in names while a node may run version 0.4.0, which closes the link that carries such a topic.
-pub(crate) fn check_feature_level<'a>(
-    broker: &BrokerHandle,
-    mut names: impl Iterator<Item = &'a str>,
-) -> Result<(), Problem> {
-    if names.all(|it| check_text(it.as_bytes()).is_ok())
-        || broker
-            .cluster()
-            .is_none_or(|it| it.features.has_lenient_packets())
-    {
-        return Ok(());
-    }
-    let why = "a control character in a topic or client ID needs feature level 3";
-    Err(Problem::bad_request(why))
-}
-
 /// The topic in `<seconds>/<topic>`, if the seconds are a valid delay or Unix time.
 fn without_delay(text: &str) -> Option<&str> {
     let (seconds, topic) = text.split_once('/')?;

@@ -1,8 +1,6 @@
 //! Tests of the ban store: persistence, atomicity and limits.
 
-use cluster_link::FeatureLevel;
 use store_rocks::KvTable;
-use tokio::sync::watch;
 
 use super::*;
 
@@ -71,20 +69,9 @@ fn adding_bans_is_atomic() {
     drop(bans);
     let bans = BanStore::open(folder.path()).expect("the stored data is valid");
     assert_eq!(bans.page(0, 100, NOW).0, [later, second]);
-    let full = (0..=BANS_MAX).map(|number| named(&number.to_string()));
-    let level = watch::Sender::new(FeatureLevel(2));
-    bans.legacy_limits.follow(&level.subscribe());
-    assert!(matches!(
-        bans.add(full.clone().collect(), NOW),
-        Err(BanError::Full)
-    ));
-    assert_eq!(bans.page(0, 0, NOW).1, 2);
-    level.send_replace(FeatureLevel::LARGE_ACCESS_TABLES);
+    let full = (0..=10_000).map(|number| named(&number.to_string()));
     bans.add(full.collect(), NOW).expect("there is no limit");
-    assert_eq!(
-        bans.page(BANS_MAX + 2, 5, NOW),
-        (vec![named("b")], BANS_MAX + 3)
-    );
+    assert_eq!(bans.page(10_002, 5, NOW), (vec![named("b")], 10_003));
     bans.clear().expect("written");
     assert!(bans.index().is_empty());
 }

@@ -1,9 +1,7 @@
 //! Tests of the ACL rule store: persistence, validation and dry runs.
 
 use broker_access::{Actions, DynamicRule, Effect, Pattern};
-use cluster_link::FeatureLevel;
 use store_rocks::KvTable;
-use tokio::sync::watch;
 
 use super::*;
 
@@ -66,25 +64,17 @@ fn heavy(clients: core::ops::Range<usize>, on_existing: OnExisting) -> RulesChan
 }
 
 #[test]
-fn an_import_is_validated_whole_and_limited_only_for_older_nodes() {
+fn an_import_is_validated_whole_and_has_no_limit_in_total() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let rules = RuleStore::open(folder.path()).expect("a new store opens");
     apply(&rules, heavy(99..100, OnExisting::Refuse)).expect("written");
-    let level = watch::Sender::new(FeatureLevel(2));
-    rules.legacy_limits.follow(&level.subscribe());
     assert!(matches!(
         apply(&rules, heavy(0..100, OnExisting::Refuse)),
         Err(RulesError::Exists(_))
     ));
-    assert!(matches!(
-        apply(&rules, heavy(0..501, OnExisting::Replace)),
-        Err(RulesError::Full)
-    ));
     assert_eq!(lines(&rules).len(), 1);
-    apply(&rules, heavy(0..500, OnExisting::Replace)).expect("within the limit");
+    apply(&rules, heavy(0..500, OnExisting::Replace)).expect("written");
     let more = set(RuleScope::User, &[("u", &["a"])], OnExisting::Refuse);
-    assert!(matches!(apply(&rules, more.clone()), Err(RulesError::Full)));
-    level.send_replace(FeatureLevel::LARGE_ACCESS_TABLES);
     apply(&rules, more).expect("there is no limit");
     assert!(rules.dynamic_acl().weight() < 32_000);
     assert_eq!(rules.dynamic_acl().count(RuleScope::Client), 500);

@@ -10,7 +10,6 @@ use tracing::warn;
 
 use super::record::{Record, concatenate, damaged, key, name_of, split_key};
 use super::{FORMAT, OnExisting, RuleStore, RuleTexts, RulesChange, RulesDifference, RulesError};
-use crate::access::dynamic::legacy_limits::RULES_MAX;
 use crate::access::dynamic::lww_map::RemoteChanges;
 use crate::sync::{locked, write_locked};
 
@@ -110,7 +109,7 @@ impl RuleStore {
     /// Merges another node's changes, and returns whether any was applied.
     pub(in crate::access::dynamic) fn merge(&self, mut remote: RemoteChanges) -> io::Result<bool> {
         let map = self.map()?;
-        let mut total = locked(&self.writer);
+        let _writer = locked(&self.writer);
         let mut changes = Vec::new();
         for change in map.newer(core::mem::take(&mut remote.changes))? {
             let after = change.text.as_deref().unwrap_or_default();
@@ -132,8 +131,7 @@ impl RuleStore {
         if changes.is_empty() {
             return write().map(|()| false);
         }
-        self.commit(&mut total, &changes, write)
-            .map_err(io::Error::other)?;
+        self.commit(&changes, write).map_err(io::Error::other)?;
         Ok(true)
     }
 
@@ -148,13 +146,11 @@ impl RuleStore {
         mut records: &[Record],
         on_existing: OnExisting,
     ) -> Result<RulesDifference, RulesError> {
-        let (mut difference, mut added) = (RulesDifference::default(), 0);
+        let mut difference = RulesDifference::default();
         while !records.is_empty() {
             let batch = self.plan(&mut records, on_existing, BATCH_WEIGHT)?;
             difference.count(&batch.changes);
-            added += added_weight(&batch.changes);
         }
-        self.check_total(&mut locked(&self.writer), added)?;
         Ok(difference)
     }
 
@@ -186,14 +182,13 @@ impl RuleStore {
         weight_max: usize,
     ) -> Result<Vec<ListChange>, RulesError> {
         let map = self.map()?;
-        let mut total = locked(&self.writer);
+        let _writer = locked(&self.writer);
         let Batch { records, changes } = self.plan(records, on_existing, weight_max)?;
-        self.check_total(&mut total, added_weight(&changes))?;
         let entries = records.iter().map(|(key, text)| {
             let text = (!text.is_empty()).then_some(text.as_bytes());
             (&key[..], text)
         });
-        self.commit(&mut total, &changes, || map.change(entries, &mut header))?;
+        self.commit(&changes, || map.change(entries, &mut header))?;
         Ok(changes)
     }
 
@@ -241,28 +236,9 @@ impl RuleStore {
         })
     }
 
-    /// Level 2 only.
-    fn check_total(&self, total: &mut Option<usize>, added: isize) -> Result<(), RulesError> {
-        if added <= 0 || !self.legacy_limits.are_in_force() {
-            return Ok(());
-        }
-        let mut weight = 0;
-        if total.is_none() {
-            self.walk(b"", |_, text| {
-                weight += self.interner.parse(text).map_or(0, |it| it.weight());
-                Ok(true)
-            })?;
-        }
-        if total.get_or_insert(weight).saturating_add_signed(added) > RULES_MAX {
-            return Err(RulesError::Full);
-        }
-        Ok(())
-    }
-
-    /// Makes `changes`, which `write` stores, the next version. `total` is the content of the writer's lock.
+    /// Makes `changes`, which `write` stores, the next version. The caller holds the writer's lock.
     fn commit(
         &self,
-        total: &mut Option<usize>,
         changes: &[ListChange],
         write: impl FnOnce() -> io::Result<()>,
     ) -> Result<(), RulesError> {
@@ -271,7 +247,6 @@ impl RuleStore {
         write()?;
         // Freed after the lock is released.
         let _former = core::mem::replace(&mut *write_locked(&self.acl), next);
-        *total = total.map(|it| it.saturating_add_signed(added_weight(changes)));
         self.changed.add(changes.iter().map(|it| &*it.name));
         Ok(())
     }
@@ -305,15 +280,6 @@ fn encode(lists: Vec<RuleList>) -> Result<Vec<Record>, RulesError> {
         texts.push(scope, &name, &rules)?;
     }
     texts.into_records()
-}
-
-/// By how much `changes` increase the total weight of the rules.
-fn added_weight(changes: &[ListChange]) -> isize {
-    let added = changes.iter().map(|change| {
-        let before = change.before.as_ref().map_or(0, |it| it.weight());
-        change.after.weight().cast_signed() - before.cast_signed()
-    });
-    added.sum()
 }
 
 /// The map's header, which holds only the format version.

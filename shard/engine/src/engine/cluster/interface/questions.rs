@@ -1,6 +1,6 @@
 //! What the engine asks the cluster. No answer changes any state of it.
 
-use cluster_link::{FeatureLevel, PeerSet};
+use cluster_link::PeerSet;
 use shard_replication::PartitionId;
 use shard_topics::{Cursors, GroupRoute, Pick, Route};
 use wire_message::{Instant, ShardId, TopicName};
@@ -36,11 +36,6 @@ impl Cluster {
     pub(crate) fn is_recovering(&self, now: Instant) -> bool {
         let state = self.replicated.as_ref();
         state.is_some_and(|it| it.is_recovering(now))
-    }
-
-    /// Whether all nodes can read the frames and records of a feature level.
-    pub(crate) fn supports(&self, level: FeatureLevel) -> bool {
-        self.replicated.as_ref().is_none_or(|it| it.supports(level))
     }
 
     /// Barriers that this shard has begun or answered. A route that was resolved before the last one is outdated.

@@ -84,7 +84,7 @@ impl Replicated {
         }
         let session = clients.find(client.as_str());
         // A report finds a conflict only after both connections have been open, as when a node was cut off.
-        let is_late = !is_request && self.has_will_updates();
+        let is_late = !is_request;
         let is_ending = is_request && clients.store.ending(client) > 0;
         if is_ending || session.is_some_and(|key| clients.cluster.claim_number(key).is_none()) {
             let is_online = session.is_some_and(|key| clients.connection_of(key).is_some());

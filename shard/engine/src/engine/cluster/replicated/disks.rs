@@ -1,6 +1,6 @@
 //! The disk budgets of all nodes, since a publish on any node fills the disks of others.
 //!
-//! A shard announces a change of its node's pressure as the payload of a heartbeat, which feature level 1 ignores.
+//! A shard announces a change of its node's pressure as the payload of a heartbeat.
 
 use std::collections::BTreeMap;
 

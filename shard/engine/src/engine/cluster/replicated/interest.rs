@@ -136,8 +136,7 @@ impl Cluster {
                 it.leader.is_none_or(|it| it.member != own)
                     || state.store.is_loaded(id)
                     || state.store.has_listed_filters(id)
-            })
-            && map.can_be_adopted();
+            });
         if !is_loaded && !state.readiness.has_waiters() {
             return None;
         }

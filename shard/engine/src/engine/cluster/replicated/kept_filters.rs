@@ -1,6 +1,5 @@
 //! A deposed leader keeps its stored filters until the next leaders have announced theirs. They tell publishers which messages must wait.
 
-use cluster_link::FeatureLevel;
 use shard_replication::Stamp;
 use shard_topics::Mark;
 use wire_message::{Instant, ShardId};
@@ -25,10 +24,8 @@ impl KeptFilters {
         self.filters.is_empty()
     }
 
-    pub(super) fn handle_map(&mut self, level: FeatureLevel, stamp: Stamp) {
-        // Level 1 only: 0.3.0 expects the current token on all updates.
-        let is_enabled = level >= FeatureLevel::SELF_HEALING && stamp.has_begun();
-        self.since = is_enabled.then_some(self.since.unwrap_or(stamp));
+    pub(super) fn handle_map(&mut self, stamp: Stamp) {
+        self.since = stamp.has_begun().then_some(self.since.unwrap_or(stamp));
     }
 
     /// The token since which all filters have been kept. Updates of the filters carry it.
@@ -97,16 +94,16 @@ mod tests {
     const LEADING: Stamp = Stamp::from_bits(4);
     const DEPOSED: Stamp = Stamp::from_bits(6);
 
-    fn after_withdrawal(level: FeatureLevel) -> (KeptFilters, bool) {
+    fn after_withdrawal() -> (KeptFilters, bool) {
         let mut kept = KeptFilters::default();
         let ended = Interested {
             filter: FilterRef::new("t").unwrap().to_owned(),
             options: InterestOptions::Plain(Mark::Persistent),
             partition: Some(0),
         };
-        kept.handle_map(level, LEADING);
+        kept.handle_map(LEADING);
         assert!(!kept.keep(&ended, ShardId(0), LEADING, Some(LEADING)));
-        kept.handle_map(level, DEPOSED);
+        kept.handle_map(DEPOSED);
         let is_kept = kept.keep(&ended, ShardId(0), DEPOSED, Some(LEADING));
         (kept, is_kept)
     }
@@ -117,17 +114,11 @@ mod tests {
             (DEPOSED, Instant::ZERO),
             (LEADING, Instant::ZERO + FILTERS_KEPT_FOR),
         ] {
-            let (mut kept, is_kept) = after_withdrawal(FeatureLevel::LATEST);
+            let (mut kept, is_kept) = after_withdrawal();
             assert_eq!(kept.release(DEPOSED, Some(LEADING), Instant::ZERO), []);
             assert_eq!((is_kept, kept.since(DEPOSED)), (true, LEADING));
             assert_eq!(kept.release(DEPOSED, Some(settled), now).len(), 1);
             assert_eq!(kept.since(DEPOSED), DEPOSED);
         }
-    }
-
-    #[test]
-    fn nothing_is_kept_at_the_first_level() {
-        let (kept, is_kept) = after_withdrawal(FeatureLevel::FIRST);
-        assert_eq!((is_kept, kept.since(DEPOSED)), (false, DEPOSED));
     }
 }

@@ -64,19 +64,16 @@ impl Engine {
         state.absence.handle_map(state.store.map(), &map, own);
         state
             .kept_filters
-            .handle_map(map.level(), state.settings.generation.stamp());
+            .handle_map(state.settings.generation.stamp());
         state.readiness.check_map(self.info.shard, &map, own);
         state.readiness.set_epoch(map.epoch());
         let view = state.producer.view();
         let (deposed, is_live) = (view.deposed(&map), view.stays_live_in(&map, own));
         state.producer.set_deposed(deposed, is_live);
-        let is_lenient = self.clients.settings.emqx_compatibility
-            && map.level() >= cluster_link::FeatureLevel::LENIENT_PACKETS;
-        self.clients.rules.state.runner.set_lenient(is_lenient);
         let share = leader_share(&map, own.node);
         self.clients.store.quota_mut().set_leader_share(share);
         self.clients.cluster.filter_mut().set_leader_epochs(&map);
-        let had_will_updates = state.has_will_updates();
+        let is_first = !state.has_map();
         state.store.set_map(map, now, &mut state.channels);
         self.cluster
             .update_fallback(&mut self.router, self.info.shard);
@@ -88,7 +85,7 @@ impl Engine {
             self.proxy_leaders_deposed(&moved, now, out);
         }
         self.adopt_partition_count(now, out);
-        if !had_will_updates && self.cluster.replication().has_will_updates() {
+        if is_first {
             self.replicated_wills().copy_skipped();
         }
         self.resume_unplaced(out);

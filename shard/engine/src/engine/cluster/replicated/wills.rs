@@ -7,7 +7,6 @@ mod update;
 use core::num::NonZeroU64;
 use std::sync::Arc;
 
-use cluster_link::FeatureLevel;
 use cluster_link::link::{Purpose, Target};
 use shard_replication::{Member, PartitionId};
 use store_model::{DelayedKey, Due, Forward, Operation, StoredDelayed};
@@ -31,20 +30,13 @@ pub(super) use self::late::LateCopies;
 pub(super) use self::update::{WillId, WillUpdate};
 
 impl Replicated {
-    /// Level 1 only: 0.3.0 knows neither updates of wills nor the proxy's frames about them.
-    pub(super) fn has_will_updates(&self) -> bool {
-        self.store
-            .map()
-            .is_some_and(|it| it.level() >= FeatureLevel::WILL_UPDATES)
-    }
-
     fn is_in_service(&self) -> bool {
         self.readiness.stage() == Stage::Routing && !self.absence.is_isolated()
     }
 
     /// Records that the other nodes may have gone on without this one until `now`.
     pub(super) fn note_absence(&mut self, now: Instant) {
-        if self.has_will_updates() {
+        if self.has_map() {
             self.absence.set_end(now);
             self.late_copies.insert_unconfirmed(&self.producer);
         }
@@ -67,7 +59,7 @@ impl Replicated {
             WillUpdate::Delete(..) | WillUpdate::Publish(..) => true,
             WillUpdate::Copy(..) | WillUpdate::Withdraw(_) => self.producer.is_half_empty(),
         };
-        if is_sent && self.has_will_updates() {
+        if is_sent && self.has_map() {
             self.producer.enqueue(
                 update.encode(now),
                 Target::Partition(partition.0, Purpose::Will),
@@ -233,11 +225,11 @@ impl ReplicatedWills<'_> {
         }
     }
 
-    /// Continues to copy the wills that were skipped, because no map allowed copies, their partition was suspended, or replication was too far behind.
+    /// Continues to copy the wills that were skipped, because there was no map, their partition was suspended, or replication was too far behind.
     pub(super) fn copy_skipped(&mut self) {
         for _ in 0..WILL_SCAN_PER_TICK_MAX {
             let state = self.cluster.replication();
-            if !state.has_will_updates() || !state.producer.is_half_empty() {
+            if !state.has_map() || !state.producer.is_half_empty() {
                 return;
             }
             let Some(key) = state.will_scan.advance(&self.clients.sessions) else {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use cluster_link::link::Backlog;
 use wire_message::Instant;
 
-use super::{OFFER_INTERVAL, PAUSE, STEPS_MAX, Signal};
+use super::{OFFER_INTERVAL, STEPS_MAX, Signal};
 use crate::interface::Address;
 
 /// What a pull sends.
@@ -22,7 +22,7 @@ pub(crate) enum PullStep {
 #[derive(Debug, Default)]
 struct Pull {
     /// At most one per shard, oldest first.
-    offers: VecDeque<(Address, Backlog)>,
+    offers: VecDeque<Address>,
     /// The shard that was asked for a page, and when the request times out.
     awaited: Option<(Address, Instant)>,
     probe_at: Option<Instant>,
@@ -58,19 +58,12 @@ impl Pulls {
 
     pub(super) fn handle_reply(&mut self, from: Address, frame: Backlog) {
         let pull = self.by_group.entry(frame.group).or_default();
-        let signal = Signal::of(&frame);
-        // A 0.3.0 node replies before its page has arrived.
-        pull.awaited
-            .take_if(|(to, _)| *to == from && signal != Signal::Probe);
-        if let Some((_, known)) = pull.offers.iter_mut().find(|(it, _)| *it == from) {
-            // Of two cursors, the one that skips less.
-            let position = |it: &Backlog| (it.shard, it.member, it.after);
-            *known = core::cmp::min_by_key(*known, frame, position);
-        } else {
-            pull.offers.push_back((from, frame));
+        pull.awaited.take_if(|(to, _)| *to == from);
+        if Signal::of(&frame) != Signal::Page {
+            pull.offers.retain(|it| *it != from);
+        } else if !pull.offers.contains(&from) {
+            pull.offers.push_back(from);
         }
-        pull.offers
-            .retain(|(_, it)| Signal::of(it) != Signal::Drained);
     }
 
     /// The groups whose turn it is, round robin.
@@ -108,11 +101,9 @@ impl Pulls {
             pull.next_member = (pull.next_member + 1) % members;
             has_room(pull.next_member).then_some(pull.next_member)
         })?);
-        let (to, mut frame) = pull.offers.pop_front()?;
-        let is_answered = Signal::of(&frame) == Signal::Page;
-        pull.awaited = Some((to, now + if is_answered { OFFER_INTERVAL } else { PAUSE }));
-        frame.is_request = true;
-        Some(PullStep::Request(to, frame))
+        let to = pull.offers.pop_front()?;
+        pull.awaited = Some((to, now + OFFER_INTERVAL));
+        Some(PullStep::Request(to, Signal::Page.request(group)))
     }
 }
 
@@ -120,6 +111,7 @@ impl Pulls {
 mod tests {
     use wire_message::ShardId;
 
+    use super::super::PAUSE;
     use super::*;
 
     const fn shard(index: u8) -> Address {
@@ -144,20 +136,5 @@ mod tests {
         pulls.handle_reply(shard(2), Signal::Drained.reply(7));
         assert_eq!(pulls.step(7, 3, |_| true, now + OFFER_INTERVAL), None);
         assert!(pulls.is_empty());
-    }
-
-    #[test]
-    fn the_cursor_of_an_older_node_is_returned_unchanged() {
-        let cursor = |is_request| Backlog {
-            is_request,
-            group: 7,
-            shard: 1,
-            member: 4,
-            after: Some((5, 0, 6)),
-        };
-        let mut pulls = Pulls::default();
-        pulls.handle_reply(shard(0), cursor(false));
-        let step = pulls.step(7, 1, |_| true, Instant::ZERO);
-        assert_eq!(step, Some(PullStep::Request(shard(0), cursor(true))));
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use cluster_link::FeatureLevel;
 use shard_replication::{Endpoint, MalformedFrame, PartitionId};
 use wire_message::{ClientId, Instant};
 use wire_mqtt::{Frame, PacketType, ReasonCode};
@@ -63,11 +62,7 @@ impl Engine {
                 return Some(self.refuse_unavailable(key, why, now, out));
             };
             proxied.stage = Stage::Opening;
-            // Level 1 only: 0.3.0 does not know the frame with the address.
-            let map = replicated.store.map();
-            let local = map
-                .filter(|it| it.level() >= FeatureLevel::PROXY_ADDRESS)
-                .and_then(|_| self.clients.listener_address(open.listener.name));
+            let local = self.clients.listener_address(open.listener.name);
             let open = Request::Open(Box::new(open), local);
             proxied.stream(key).request(&open, &mut replicated.channels);
         }
@@ -143,9 +138,7 @@ impl Engine {
             return;
         };
         let client = proxied.client;
-        if self.cluster.replication().has_will_updates() {
-            self.cluster.notify_leader(key, &Request::Interrupted);
-        }
+        self.cluster.notify_leader(key, &Request::Interrupted);
         match client {
             ClientState::AwaitsConnack => {
                 self.refuse_unavailable(key, "the session's leader is unavailable", now, out)
@@ -296,7 +289,7 @@ fn describe<'a>(
             client_id: names.and_then(|it| it.client_id.clone()),
             process: pending.process,
             certificate: pending.certificate.clone(),
-            tls: connection.tls.filter(|it| it.is_known_to_all_nodes()),
+            tls: connection.tls,
             ..TransportInfo::default()
         },
         connect: packet,

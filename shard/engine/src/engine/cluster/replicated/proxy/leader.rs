@@ -187,8 +187,7 @@ impl Engine {
     }
 
     fn announce_will(&mut self, key: ConnectionKey) {
-        if self.cluster.replication().has_will_updates()
-            && let Some((session, _)) = self.clients.session_of(key)
+        if let Some((session, _)) = self.clients.session_of(key)
             && let Some(id) = self.replicated_wills().id_of(session)
             && let Some((tunnel, channels)) = self.cluster.tunnel_mut(key)
         {
