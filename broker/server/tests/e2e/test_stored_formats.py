@@ -160,11 +160,11 @@ def test_an_archive_is_restored(start, idle, tmp_path, target, archive):
     assert_filled(start(standalone(settings[0], tmp_path)), target)
 
 
-@pytest.mark.parametrize("version", ["0.4.0", "0.5.0", "0.6.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0"])
 @pytest.mark.parametrize("archive", ["n0.skein", "single.skein"])
-def test_an_archive_with_level_2_records_is_restored(start, idle, tmp_path, target, archive, version):
+def test_an_archive_with_level_2_records_is_restored(start, idle, tmp_path, target, archive, release):
     target.start()
-    settings = old_cluster.unpack(version, tmp_path, target.url)
+    settings = old_cluster.unpack(release, tmp_path, target.url)
     data(idle, 0, "check", "--data-dir", "n0")
     data(idle, 0, "import", "--data-dir", "single", "--from", archive)
     node = start(standalone(settings[0], tmp_path))
