@@ -17,8 +17,7 @@ clusterDomain: cluster.local
 config: |
   authentication = [{ backend = built_in_database }]
 
-# Apply changed user, ACL, ban and API key files, such as those of a mounted Secret. Sets `authentication_settings.watch_files`,
-# unless `image.tag` is a version before 0.5.0. Turn it off for such an image with another tag.
+# Apply changed user, ACL, ban and API key files, such as those of a mounted Secret. Sets `authentication_settings.watch_files`.
 watchFiles: true
 
 # Kubernetes refuses a change of these after the installation.

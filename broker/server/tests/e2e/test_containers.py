@@ -131,16 +131,11 @@ def test_labels_do_not_change_immutable_fields(tmp_path):
     assert stateful.items() <= default.items()
 
 
-def test_the_chart_watches_files_unless_that_is_turned_off_or_the_image_is_too_old(tmp_path):
+def test_the_chart_watches_files_unless_that_is_turned_off(tmp_path):
     variable = {"name": "SKEIN__AUTHENTICATION_SETTINGS__WATCH_FILES", "value": "true"}
-    watching = ["image.tag=", "image.tag=0.5.0", "image.tag=0.10.1", "image.tag=latest"]
-    for value in [*watching, "watchFiles=false", "image.tag=0.4.0", "image.tag=v0.3.0-arm64"]:
-        pod = render(tmp_path, "--set", value)["StatefulSet", "skein"]["spec"]["template"]["spec"]
-        assert (variable in pod["containers"][0]["env"]) == (value in watching), value
-
-
-def test_the_chart_ignores_unknown_values(tmp_path):
-    assert render(tmp_path, "--set", "fullnameOverride=a,image.digest=b,service.nodePort=1") == render(tmp_path)
+    for options in ([], ["--set", "watchFiles=false"]):
+        pod = render(tmp_path, *options)["StatefulSet", "skein"]["spec"]["template"]["spec"]
+        assert (variable in pod["containers"][0]["env"]) == (not options)
 
 
 @pytest.mark.parametrize("version, field", [("1.34.3", "spec.nodeName"), ("1.35.0-vendor.1", ZONE)])
@@ -152,7 +147,8 @@ def test_the_rack_is_the_zone_where_kubernetes_labels_pods_with_it(tmp_path, ver
 @pytest.mark.parametrize(
     "value, named",
     [
-        ("evacuation.enabled=maybe", "enabled"),
+        ("replicas=5", "replicas"),
+        ("evacuation.enable=true", "enable"),
         ("replicaCount=three", "replicaCount"),
         ("service.externalTrafficPolicy=local", "externalTrafficPolicy"),
         ("ingress.enabled=true", "ingress.host"),

@@ -74,8 +74,7 @@ spec:
             # The broker creates this folder for its own user only, whatever mode the volume has.
             - name: SKEIN__NODE__DATA_DIR
               value: /var/lib/skein/data
-            {{- /* An image before 0.5.0 does not start with this key. */}}
-            {{- if and .Values.watchFiles (not (regexMatch "^v?0\\.[0-4]([^0-9]|$)" (toString .Values.image.tag))) }}
+            {{- if .Values.watchFiles }}
             # Not in the ConfigMap, which pods of an older version also read during an upgrade.
             - name: SKEIN__AUTHENTICATION_SETTINGS__WATCH_FILES
               value: "true"
