@@ -43,9 +43,6 @@ pub struct EmqxInput<'a> {
     pub cluster_key: Option<&'a Path>,
 }
 
-/// How long EMQX keeps the session of an MQTT 3 or MQTT-SN client by default.
-const SESSION_EXPIRY: &str = "2h";
-
 const ERLANG: Action = Drop("a setting of Erlang, which Skein does not use");
 
 #[rustfmt::skip]
@@ -151,12 +148,9 @@ fn protocol(root: &mut Section, draft: &mut Draft) {
         draft.put(key.into(), strategy, &from, true);
     }
     mqtt.set_default("max_inflight", 32);
-    // Zones inherit it in both brokers.
     if !mqtt.has("session_expiry_interval") {
-        mqtt.insert("session_expiry_interval", SESSION_EXPIRY);
-        let why = "set to EMQX's default, 2h: an MQTT 3 client that is offline for longer loses its session and queued \
-            messages. Remove the line to keep them longer, unless your clients take a new client ID for each session";
-        draft.note(&mqtt.key("session_expiry_interval"), why);
+        let how = "MQTT 3 sessions last 14 days instead of 2 hours; set it to 2h if your clients take a new client ID for each session";
+        draft.differs(&mqtt.key("session_expiry_interval"), how);
     }
     compatibility::strict_mode(&mut mqtt, draft);
     apply(MQTT, &mqtt, "mqtt", draft);

@@ -81,7 +81,7 @@ pub fn from_mosquitto(file: &Path) -> Result<Migration, MigrationError> {
     draft.finish("Mosquitto")
 }
 
-/// Translates limits, with Mosquitto's defaults. Skein's defaults would refuse large messages and end sessions after 14 days.
+/// Translates limits, with Mosquitto's defaults. Skein's would refuse large messages.
 fn limits(global: &mut Section, draft: &mut Draft) {
     let packet = global
         .get("max_packet_size")
@@ -117,11 +117,12 @@ fn limits(global: &mut Section, draft: &mut Draft) {
         let days = days('m', 30).or_else(|| days('y', 365));
         days.unwrap_or_else(|| written.clone())
     });
-    draft.set(
-        "mqtt.session_expiry_interval",
-        expiry.as_deref().unwrap_or("infinity"),
-        from,
-    );
+    if let Some(expiry) = expiry {
+        draft.set("mqtt.session_expiry_interval", expiry, from);
+    } else {
+        let how = "MQTT 3 sessions last 14 days instead of for ever; set `mqtt.session_expiry_interval` if your clients stay offline longer";
+        draft.differs(from, how);
+    }
 }
 
 fn log(global: &mut Section, draft: &mut Draft) {

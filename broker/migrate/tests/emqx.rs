@@ -64,8 +64,7 @@ fn layers_override_each_other_in_emqx_order() {
     ];
     let result = folder.emqx(&variables, None).unwrap();
     result.assert_has(&json!({
-        "mqtt": {"max_inflight": 4, "max_topic_alias": 3, "max_qos_allowed": 2, "max_clientid_len": 31,
-            "session_expiry_interval": "2h"},
+        "mqtt": {"max_inflight": 4, "max_topic_alias": 3, "max_qos_allowed": 2, "max_clientid_len": 31},
         "authentication": [{"mechanism": "password_based", "backend": "built_in_database", "user_id_type": "clientid"}],
         "authentication_settings": null,
         "listeners.tcp.default.bind": "127.0.0.1:2883",
@@ -129,8 +128,7 @@ fn values_and_zones_are_converted() {
         "listeners.tcp.default": {"bind": "0.0.0.0:1884", "max_conn_rate": "1000/s", "zone": "default",
             "access_rules": ["deny 10.0.0.0/8", "allow all"], "tcp_options": {"backlog": 7}},
         "listeners.ws": null,
-        "mqtt": {"max_mqueue_len": "infinity", "max_packet_size": "268435455B", "max_inflight": 32,
-            "session_expiry_interval": "2h"},
+        "mqtt": {"max_mqueue_len": "infinity", "max_packet_size": "268435455B", "max_inflight": 32},
         "zones.default.mqtt": {"max_inflight": 5},
         "broker.shared_subscription_strategy": "random",
         "alarms.cpu": "80",

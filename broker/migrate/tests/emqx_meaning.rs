@@ -298,18 +298,22 @@ fn unchanged_defaults_are_not_in_the_summary() {
 }
 
 #[test]
-fn sessions_expire_as_in_emqx() {
+fn only_a_session_expiry_that_was_written_is_translated() {
     let others = "gateway.mqttsn.listeners.udp.a.bind = 1884, zones.long.mqtt.session_expiry_interval = 3d\n";
     let implied = emqx(others).unwrap();
     implied.assert_has(&json!({
-        "mqtt.session_expiry_interval": "2h",
+        "mqtt.session_expiry_interval": null,
         "zones.long.mqtt.session_expiry_interval": "3d",
-        "gateway.mqttsn.session_expiry_interval": "2h",
+        "gateway.mqttsn.session_expiry_interval": null,
     }));
-    implied.assert_notes(&["note: mqtt.session_expiry_interval:"]);
-    let written = emqx(&format!("{others}mqtt.session_expiry_interval = 1d")).unwrap();
-    written.assert_has(&json!({"mqtt.session_expiry_interval": "1d", "gateway.mqttsn.session_expiry_interval": "2h"}));
-    assert!(!written.notes.contains("note: mqtt.session_expiry_interval"));
+    implied.assert_notes(&["differs: mqtt.session_expiry_interval:"]);
+    let written = emqx(&format!("{others}mqtt.session_expiry_interval = 2h")).unwrap();
+    written.assert_has(&json!({"mqtt.session_expiry_interval": "2h", "gateway.mqttsn.session_expiry_interval": null}));
+    assert!(
+        !written
+            .notes
+            .contains("differs: mqtt.session_expiry_interval")
+    );
 }
 
 #[test]

@@ -66,6 +66,13 @@ fn included_files_limits_and_logs_are_translated() {
 }
 
 #[test]
+fn sessions_have_the_default_expiry_unless_one_was_written() {
+    let result = mosquitto("listener 1");
+    result.assert_has(&json!({"mqtt.session_expiry_interval": null}));
+    result.assert_notes(&["differs: persistent_client_expiration:"]);
+}
+
+#[test]
 fn tls_options_belong_to_the_listener_above_them() {
     let result = mosquitto(
         "psk_file /keys\nlistener 8883\ncertfile /c\nkeyfile /k\ncafile /ca\ncrlfile /crl\nrequire_certificate true

@@ -4,7 +4,6 @@ use core::net::SocketAddr;
 
 use serde_json::{Value, json};
 
-use super::SESSION_EXPIRY;
 use super::load::Paths;
 use super::tls::{self, Psk};
 use crate::draft::Draft;
@@ -181,10 +180,6 @@ impl Listeners<'_> {
         if !std::path::Path::new(&text(section.get("xml_dir"))).exists() {
             let why = "the folder does not exist; objects 0 to 7 are built in";
             draft.drop_keys(&mut section, "xml_dir", why);
-        }
-        if gateway == "mqttsn" {
-            // EMQX has no setting for it.
-            section.set_default("session_expiry_interval", SESSION_EXPIRY);
         }
         fill_zone(&mut section);
         apply(GATEWAY, &section, &section.name(), draft);
