@@ -23,7 +23,10 @@ use crate::value::{
     DefaultPriority, Interval, Limit, Overlapping, QueueOverflow, RewriteAction, ServerKeepAlive,
     SharedStrategy, SubscribeWait,
 };
-use crate::{Config, FlappingDetectConfig, Listener, MqttConfig, RetainerConfig, RewriteConfig};
+use crate::{
+    Config, FlappingDetectConfig, Listener, MqttConfig, ProtocolConfig, RetainerConfig,
+    RewriteConfig,
+};
 
 /// The `expect` message for values that validation has already parsed.
 const CHECKED: &str = "checked on loading";
@@ -80,6 +83,7 @@ impl Config {
                     }
                 })
                 .collect(),
+            gateway_session_expiry_s: self.gateway_session_expiry_s(),
             retained: retained(&self.retainer, shards),
             acl_sees_mountpoint: self.authorization.include_mountpoint,
             streams: self.stream_definitions(),
@@ -117,6 +121,17 @@ impl Config {
                 .map_or(u64::MAX, |bytes| bytes.0.div_ceil(shards.into())),
             access: Arc::new(Closed),
         }
+    }
+
+    fn gateway_session_expiry_s(&self) -> u32 {
+        let mut gateways = self.listeners.0.iter().filter_map(|it| it.gateway.as_ref());
+        let interval = gateways.find_map(|gateway| {
+            let ProtocolConfig::MqttSn(config) = &gateway.protocol else {
+                return None;
+            };
+            Some(config.session_expiry_interval.0)
+        });
+        u32::try_from(interval.unwrap_or_default().as_secs()).unwrap_or(u32::MAX)
     }
 
     fn commit_settings(&self) -> CommitSettings {

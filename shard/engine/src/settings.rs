@@ -35,6 +35,8 @@ pub struct Settings {
     pub mqtt: MqttSettings,
     /// Per-zone limits. Settings for topics and routing are global, and always come from `mqtt`.
     pub zones: Vec<MqttSettings>,
+    /// The session expiry interval of the MQTT-SN gateway, the only one whose sessions outlive a connection. 0 without it.
+    pub gateway_session_expiry_s: u32,
     /// Retained messages.
     pub retained: RetainedSettings,
     /// `$delayed/<seconds>/<topic>`.
@@ -117,6 +119,7 @@ impl Default for Settings {
             listeners: vec![ListenerSettings::default()],
             mqtt: MqttSettings::default(),
             zones: Vec::new(),
+            gateway_session_expiry_s: 0,
             retained: RetainedSettings::default(),
             delayed: DelayedSettings::default(),
             shared: SharedSettings::default(),

@@ -82,6 +82,7 @@ impl EngineSettings {
         let settings = Settings {
             zones: zones.iter().enumerate().map(zone).collect(),
             mqtt: new.mqtt,
+            gateway_session_expiry_s: new.gateway_session_expiry_s,
             retained: new.retained,
             delayed: new.delayed,
             shared: new.shared,
@@ -150,6 +151,7 @@ fn is_equivalent(one: &Config, other: &Config) -> bool {
         && one.broker == other.broker
         && one.delayed == other.delayed
         && one.flapping_detect == other.flapping_detect
+        && one.gateway == other.gateway
         && one.mqtt == other.mqtt
         && one.overload_protection == other.overload_protection
         && one.retainer == other.retainer

@@ -150,6 +150,21 @@ def test_a_session_that_is_not_clean_keeps_its_messages(start, device):
     assert second.message() == ("down", b"kept")
 
 
+def test_a_raised_expiry_extends_an_offline_session_up_to_the_limit(start, device):
+    key = "gateway.mqttsn.session_expiry_interval"
+    settings, port = gateway("mqttsn")
+    broker, sensor = start(settings | {key: "2h"}), device(port)
+    sensor.clean_session = False
+    sensor.send_connect()
+    sensor.send_disconnect()
+    assert broker.terminate() == 0
+    del broker.settings[key]
+    assert ok(broker.start(), "GET", "/clients/sensor")["expiry_interval"] == 14 * 86400
+    for change, hours in [({key: "1h"}, 2), ({key: "30h"}, 30), ({"mqtt.max_session_expiry_interval": "20h"}, 20)]:
+        ok(broker, "PUT", "/configs", change)
+        assert ok(broker, "GET", "/clients/sensor")["expiry_interval"] == hours * 3600
+
+
 def test_a_datagram_right_behind_a_change_of_port_arrives(start, device):
     settings, port = gateway("mqttsn")
     peer = start(settings | {"node.shards": 2}).client("peer")

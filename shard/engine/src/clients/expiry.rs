@@ -25,7 +25,7 @@ impl Clients {
         self.expiry_in_force(session.expiry, session.expiry_source, session.zone)
     }
 
-    /// Extends the interval of a persistent MQTT 3 session to its zone's setting. A session never gets less than its
+    /// Extends the interval of a persistent MQTT 3 or MQTT-SN session to its setting. A session never gets less than its
     /// CONNECT was granted, so lowering the setting deletes nothing that was promised.
     pub(crate) fn expiry_in_force(
         &self,
@@ -33,10 +33,18 @@ impl Clients {
         source: ExpirySource,
         zone: Zone,
     ) -> SessionExpiry {
-        if source != ExpirySource::Mqtt3 || !granted.outlives_connection() {
+        if !granted.outlives_connection() {
             return granted;
         }
-        let setting_s = self.settings.zone(zone).connect.session_expiry_default_s;
+        let limits = &self.settings.zone(zone).connect;
+        let setting_s = match source {
+            ExpirySource::Client | ExpirySource::Import => return granted,
+            // A gateway connects as an MQTT 5 client, so their limit applies.
+            ExpirySource::Gateway => limits
+                .session_expiry_max_s
+                .min(self.settings.gateway_session_expiry_s),
+            ExpirySource::Mqtt3 => limits.session_expiry_default_s,
+        };
         SessionExpiry::of(granted.interval_s().max(setting_s))
     }
 
