@@ -71,6 +71,9 @@ pub struct Cli {
 /// The top-level subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Manage the ACL rules of a running broker, or translate those of other brokers
+    #[command(subcommand)]
+    Acl(RulesCommand),
     /// Manage the bans of a running broker
     #[command(subcommand)]
     Bans(BansCommand),
@@ -126,10 +129,6 @@ pub enum Command {
     /// List, create, delete and test the SQL rules of a running broker
     #[command(subcommand)]
     RuleEngine(RuleEngineCommand),
-    /// Manage the ACL rules of a running broker, or translate those of other brokers. Same as `skein acl`;
-    /// for SQL rules, see `skein rule-engine`
-    #[command(subcommand, visible_alias = "acl")]
-    Rules(RulesCommand),
     /// Run the broker until SIGTERM or SIGINT
     Run(RunArguments),
     /// Declare, read, purge and replay the streams of a running broker
@@ -357,17 +356,6 @@ mod tests {
     #[test]
     fn the_grammar_is_sound() {
         Cli::command().debug_assert();
-    }
-
-    #[test]
-    fn the_help_of_rules_points_to_acl_and_rule_engine() {
-        let cli = Cli::command();
-        let rules = cli.find_subcommand("rules").unwrap();
-        let about = rules.get_about().unwrap().to_string();
-        for name in ["acl", "rule-engine"] {
-            assert!(about.contains(&format!("`skein {name}`")), "{about}");
-            assert!(cli.find_subcommand(name).is_some(), "{name}");
-        }
     }
 
     #[test]

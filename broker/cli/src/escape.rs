@@ -33,13 +33,13 @@ impl<W: Write> Escaped<W> {
     pub fn for_command(out: W, command: &Command, is_terminal: bool) -> Self {
         let is_data = matches!(
             command,
-            Command::Config(_)
+            Command::Acl(RulesCommand::Export { .. } | RulesCommand::Import { .. })
+                | Command::Config(_)
                 | Command::Describe(_)
                 | Command::Devices(DevicesCommand::Enrol(_))
                 | Command::Operate(OperateCommand::Trace(TraceCommand::Show { .. }))
                 | Command::Request(_)
                 | Command::Retained(RetainedCommand::Show { .. })
-                | Command::Rules(RulesCommand::Export { .. } | RulesCommand::Import { .. })
                 | Command::Subscribe(_)
                 | Command::Users(
                     UsersCommand::Export { .. }

@@ -12,15 +12,12 @@ use crate::document::parse_value;
 use crate::documents::{collections, is_document};
 use crate::environment::{merged, wrap};
 use crate::node::{Content, Node};
-use crate::{FileSnapshot, Finding, KEYS_MAX, Key, Origin, json_of, limits};
+use crate::{FileSnapshot, Finding, KEYS_MAX, Key, Origin, json_of, limits, removed};
 
 pub(crate) static COLLECTIONS: LazyLock<Vec<Key>> = LazyLock::new(collections);
 
 /// The file in `node.data_dir` that stores run-time changes.
 pub const CHANGES_FILE: &str = "changes.json";
-
-/// The author of the changes that keep the defaults of an earlier release on an upgraded broker.
-pub const UPGRADE_AUTHOR: &str = "an upgrade of Skein";
 
 /// The sections and fields that decide who may use the API.
 const CREDENTIALS: [(&str, &str); 3] =
@@ -37,14 +34,6 @@ pub struct Change {
     pub at: String,
     /// Which nodes it is for.
     pub scope: Scope,
-}
-
-impl Change {
-    /// Whether it only keeps the default of an earlier release. Any other value of its key takes precedence, also the file's.
-    #[must_use]
-    pub fn is_former_default(&self) -> bool {
-        self.by == UPGRADE_AUTHOR
-    }
 }
 
 /// Which nodes a change is for.
@@ -80,7 +69,14 @@ pub fn is_account_key(key: &str) -> bool {
 pub struct Changes(pub BTreeMap<String, Change>);
 
 impl Changes {
-    /// Parses the output of [`fmt::Display`]; `None` if it is malformed.
+    /// Reads changes that any release has stored, without removed keys and without the defaults that an upgrade has kept.
+    /// Every reader of stored changes calls this, whereas a new change is validated as it is.
+    #[must_use]
+    pub fn from_stored(changes: impl IntoIterator<Item = (String, Change)>) -> Self {
+        Self(changes.into_iter().filter_map(removed::migrated).collect())
+    }
+
+    /// Parses the output of [`fmt::Display`], as [stored changes](Self::from_stored); `None` if it is malformed.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let Value::Object(all) = serde_json::from_str(text).ok()? else {
@@ -106,7 +102,8 @@ impl Changes {
                 },
             ))
         };
-        all.into_iter().map(change).collect::<Option<_>>().map(Self)
+        let changes: Option<Vec<_>> = all.into_iter().map(change).collect();
+        changes.map(Self::from_stored)
     }
 
     /// Normalizes a key. `None` if it is malformed or refers to a list item.
@@ -252,24 +249,10 @@ impl Changes {
             .map_err(|why| vec![Finding::new(&Origin::Default, why)])
     }
 
-    /// Builds the configuration layer of these changes, without the former defaults.
+    /// Builds the configuration layer of these changes.
     pub(crate) fn tree(&self) -> Result<Node, Vec<Finding>> {
         self.check_limits()?;
-        let changes = self.0.iter().filter(|(_, it)| !it.is_former_default());
-        merged(changes.map(|(key, change)| node_of(key, change)))
-    }
-
-    /// Builds the layer of the former defaults whose keys `tree` lacks. None of them adds a gateway.
-    pub(crate) fn former_defaults(&self, tree: &Node) -> Result<Node, Vec<Finding>> {
-        let applies = |(key, change): &(&String, &Change)| {
-            let is_missing = |path: Vec<String>| {
-                let section = &path[..path.len().saturating_sub(1)];
-                tree.at(&path).is_none() && (section.len() < 2 || tree.at(section).is_some())
-            };
-            change.is_former_default() && segments(key).is_some_and(is_missing)
-        };
-        let defaults = self.0.iter().filter(applies);
-        merged(defaults.map(|(key, change)| node_of(key, change)))
+        merged(self.0.iter().map(|(key, change)| node_of(key, change)))
     }
 }
 

@@ -343,10 +343,6 @@ pub(crate) fn apply_layers(
             Err(more) => findings.extend(more),
         }
     }
-    match changes.former_defaults(tree) {
-        Ok(layer) => tree.merge(layer),
-        Err(more) => findings.extend(more),
-    }
     findings
 }
 

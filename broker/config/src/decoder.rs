@@ -9,7 +9,7 @@ use crate::secrets::{is_quotable, masked_content};
 use crate::suggest::{TYPO_EDITS, nearest, same_name_elsewhere};
 use crate::value::{Value, literal};
 use crate::warnings::missing_unit;
-use crate::{Effective, Finding, Key, Origin, REDACTED};
+use crate::{Effective, Finding, Key, Origin, REDACTED, removed};
 
 /// The current key path, and the effective values and errors collected so far.
 pub(crate) struct Decoder {
@@ -144,9 +144,12 @@ impl Decoder {
         for (name, node) in unknown {
             let suggestion = self.suggest(&name, names);
             let path = self.at(&name, |decoder| decoder.path());
-            let message = match suggestion {
-                Some(suggestion) => format!("unknown key `{path}`, did you mean `{suggestion}`?"),
-                None => format!("unknown key `{path}`"),
+            let message = match (removed::reason(&path), suggestion) {
+                (Some(why), _) => {
+                    format!("`{path}` has been removed, because {why}; do not set it")
+                }
+                (None, Some(other)) => format!("unknown key `{path}`, did you mean `{other}`?"),
+                (None, None) => format!("unknown key `{path}`"),
             };
             self.findings.push(Finding::new(&node.origin, message));
         }

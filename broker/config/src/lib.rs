@@ -31,6 +31,7 @@ mod origin;
 mod overrides;
 mod read;
 mod reference;
+mod removed;
 mod secrets;
 mod section;
 mod settings;
@@ -43,8 +44,7 @@ mod warnings;
 
 pub use access_lists::AccessLists;
 pub use changes::{
-    CHANGES_FILE, Change, Changes, Scope, UPGRADE_AUTHOR, is_account_key, is_at_or_below,
-    is_node_key,
+    CHANGES_FILE, Change, Changes, Scope, is_account_key, is_at_or_below, is_node_key,
 };
 pub use check::has_port;
 pub use config::{

@@ -89,8 +89,7 @@ impl Changes {
     pub(crate) fn overrides(&self, file: &FileSnapshot, data_dir: &str) -> Vec<Override> {
         let mut found = BTreeMap::new();
         // A section comes before its keys, whose changes take precedence.
-        let changes = self.0.iter().filter(|(_, it)| !it.is_former_default());
-        for (changed_key, Change { value, by, at, .. }) in changes {
+        for (changed_key, Change { value, by, at, .. }) in &self.0 {
             let Some((path, written)) = written_at(file, changed_key) else {
                 continue;
             };

@@ -9,6 +9,7 @@ mod gateways;
 mod limits;
 mod load;
 mod reference;
+mod removed;
 mod secrets;
 mod settings;
 mod warnings;

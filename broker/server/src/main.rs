@@ -17,7 +17,6 @@ mod cores;
 mod data_dir;
 mod end;
 mod file_watch;
-mod former_defaults;
 mod gateways;
 mod listeners;
 mod logging;
@@ -98,6 +97,9 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
             broker_formats::pin_worker_executable();
             return run::run(&arguments);
         }
+        Command::Acl(command) => {
+            broker_cli::rules(&command, environment(), &mut io::stdin(), out, errors)
+        }
         Command::Bans(command) => broker_cli::bans(&command, environment(), out, errors),
         Command::Bridges(command) => broker_cli::bridges(&command, environment(), out, errors),
         Command::Clients(command) => broker_cli::clients(&command, environment(), out, errors),
@@ -133,9 +135,6 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         Command::Retained(command) => broker_cli::retained(&command, environment(), out, errors),
         Command::RuleEngine(command) => {
             broker_cli::rule_engine(&command, environment(), out, errors)
-        }
-        Command::Rules(command) => {
-            broker_cli::rules(&command, environment(), &mut io::stdin(), out, errors)
         }
         Command::Subscribe(filter) => broker_cli::subscribe(&filter, environment(), out, errors),
         Command::Subscriptions(command) => {

@@ -33,7 +33,6 @@ use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
 pub(crate) use self::engine_settings::EngineSettings;
-pub(crate) use self::layers::STANDALONE;
 use self::report::{Report, changed_listeners};
 use self::watcher::Watcher;
 use crate::access::Access;

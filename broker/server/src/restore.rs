@@ -37,7 +37,7 @@ pub(crate) fn restore(file: Option<&Path>, config: &Config) -> bool {
 }
 
 /// The stored run-time changes; empty if there are none.
-pub(crate) fn read_changes(data_dir: &Path) -> Changes {
+fn read_changes(data_dir: &Path) -> Changes {
     let text = fs::read_to_string(data_dir.join(CHANGES_FILE)).unwrap_or_default();
     Changes::parse(&text).unwrap_or_default()
 }
@@ -50,7 +50,7 @@ fn merge(
     archived: &[u8],
 ) -> io::Result<()> {
     match merged(file, present, archived, is_member(config)) {
-        Ok(merged) => write_changes(config, present, &merged, "restore"),
+        Ok(merged) => write_changes(config, present, &merged),
         Err(reason) => {
             error!(
                 code = "settings_not_restored",
@@ -68,12 +68,7 @@ fn is_member(config: &Config) -> bool {
 }
 
 /// Replaces the run-time changes before the broker runs, and adds a version to the node's history.
-pub(crate) fn write_changes(
-    config: &Config,
-    present: &Changes,
-    new: &Changes,
-    by: &str,
-) -> io::Result<()> {
+fn write_changes(config: &Config, present: &Changes, new: &Changes) -> io::Result<()> {
     let (data_dir, is_member) = (Path::new(&config.node.data_dir), is_member(config));
     write_private(&data_dir.join(CHANGES_FILE), new.to_string().as_bytes())?;
     let [before, after] = [present.clone(), new.clone()].map(|mut own| {
@@ -85,7 +80,7 @@ pub(crate) fn write_changes(
         return Ok(());
     }
     let change = ConfigChange {
-        by: by.to_owned(),
+        by: "restore".to_owned(),
         at: format!("{:.0}", Timestamp::now()),
         ..ConfigChange::default()
     };

@@ -37,8 +37,7 @@ use crate::shards_settings::{memory_budget, shards_settings};
 use crate::signals::Signals;
 use crate::transports::transports;
 use crate::{
-    access, cluster, cores, data_dir, environment, former_defaults, logging, service, startup_log,
-    telemetry,
+    access, cluster, cores, data_dir, environment, logging, service, startup_log, telemetry,
 };
 
 /// Runs until a signal ends the broker. If it finds its store damaged, it starts again to rebuild that.
@@ -75,7 +74,7 @@ pub(crate) fn failure(message: &str) -> Outcome {
 fn run_loaded(
     loaded: &Loaded,
     file: Option<&Path>,
-    load: impl Fn() -> anyhow::Result<Loaded> + Copy,
+    load: impl FnOnce() -> anyhow::Result<Loaded>,
 ) -> anyhow::Result<Outcome> {
     let config = &loaded.config;
     let mut cores = cores::assign_here(config)?;
@@ -97,8 +96,6 @@ fn run_loaded(
         }
     }
     let loaded = restored.as_ref().unwrap_or(loaded);
-    let upgraded = former_defaults::keep(loaded).then(load).transpose()?;
-    let loaded = upgraded.as_ref().unwrap_or(loaded);
     // The main thread keeps its full affinity set, which `available_cores` reads.
     let ended = std::thread::scope(|scope| {
         let control = Builder::new().name("control".to_owned());

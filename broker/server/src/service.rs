@@ -66,7 +66,6 @@ pub(crate) async fn become_ready(config: &Config, control: &Control) -> ! {
         () = crate::cluster::until_joined(config, control) => {}
         never = report_join_progress(control) => never,
     }
-    crate::former_defaults::share(config, control.broker());
     control.set_ready(true);
     info!(code = "broker_ready", "Skein is ready");
     ready("Serving clients");

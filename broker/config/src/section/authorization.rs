@@ -43,7 +43,7 @@ section! {
     pub struct AuthorizationSourceConfig {
         /// Enable this ACL source.
         enable: bool = "true",
-        /// Type of the ACL source: an ACL `file`, the `built_in_database` (managed with `skein rules` and the API), an `http` service, a
+        /// Type of the ACL source: an ACL `file`, the `built_in_database` (managed with `skein acl` and the API), an `http` service, a
         /// database, or an `ldap` directory.
         r#type: SourceType = "file",
         /// Path of the ACL file. `type = file` requires this or `rules`.

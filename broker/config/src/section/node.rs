@@ -1,7 +1,7 @@
 //! `node`: this process.
 
 use crate::field::section;
-use crate::value::{Auto, ByteCount, CpuList, Interval, Limit, NodeIo, NodeRole};
+use crate::value::{Auto, ByteCount, CpuList, Limit, NodeIo, NodeRole};
 
 section! {
     /// This process.
@@ -28,8 +28,6 @@ section! {
         /// [I/O backend](containers.md#io-backends) of the shards. `auto`: `io_uring`, or `epoll` with a warning if `io_uring` is
         /// forbidden or locked memory is short.
         io: NodeIo = "auto",
-        /// Deprecated and without effect: input is read as soon as it arrives.
-        max_batch_delay: Interval = "4ms"; in "0s..100ms",
         /// Memory budget of the process. From 80 % on it refuses new sessions, subscriptions, retained and delayed messages, and
         /// disconnects the clients that hold most; from 90 % on it refuses all connections and publishes. `auto`: three quarters
         /// of the machine's memory, or of the cgroup's limit.

@@ -8,7 +8,7 @@ use broker_config::{Change, Changes, FileSnapshot, KEYS_MAX, Scope, is_at_or_bel
 use broker_control::{ConfigChange, NodeHistory, SharedConfig, changes_of};
 
 /// The scope of a single broker's changes.
-pub(crate) const STANDALONE: Scope = Scope::Cluster(0);
+pub(super) const STANDALONE: Scope = Scope::Cluster(0);
 
 /// This key can't be changed at run time, because the changes are stored in that directory.
 const DATA_DIR_KEY: &str = "node.data_dir";
@@ -63,9 +63,7 @@ impl Layers {
         }
         let mut merged = self.shared.clone();
         for (key, change) in &self.own.0 {
-            if !(change.is_former_default() && merged.0.contains_key(key)) {
-                merged.set(key.clone(), change.clone());
-            }
+            merged.set(key.clone(), change.clone());
         }
         merged
     }
@@ -116,8 +114,6 @@ impl Layers {
     ) -> anyhow::Result<()> {
         for (key, change) in entries(request, scope)? {
             match change {
-                // Another node's upgrade or an operator has come first.
-                Some(change) if change.is_former_default() && self.shared.0.contains_key(&key) => {}
                 Some(change) if change.scope == scope => self.shared.set(key, change),
                 Some(_) => {}
                 None if self.shared.reset(&key)
@@ -286,6 +282,28 @@ mod tests {
             (expected.clone(), vec!["brought".to_owned()])
         );
         assert_eq!(Changes::parse(&expected.to_string()), Some(expected));
+    }
+
+    #[test]
+    fn a_node_ignores_the_two_hours_that_an_upgrade_has_shared() {
+        let mut shared = changes(&[
+            ("gateway.mqttsn.session_expiry_interval", "2h", CLUSTER),
+            ("mqtt.session_expiry_interval", "2h", CLUSTER),
+        ]);
+        let upgraded = shared.0.get_mut("mqtt.session_expiry_interval").unwrap();
+        upgraded.by = "an upgrade of Skein".to_owned();
+        let config = SharedConfig {
+            is_explicit: true,
+            lineage: 7,
+            origin: None,
+            values: values_of(&shared),
+            change: None,
+        };
+        let file = Changes::parse(&shared.to_string()).unwrap();
+        let (layers, inherited) = Layers::adopt(file.clone(), &config);
+        let chosen = changes(&[("gateway.mqttsn.session_expiry_interval", "2h", CLUSTER)]);
+        assert_eq!((&file, &layers.merged()), (&chosen, &chosen));
+        assert!(inherited.is_empty());
     }
 
     #[test]

@@ -16,7 +16,13 @@ impl Reload {
     pub(super) async fn plan(&self, config: &SharedConfig) -> anyhow::Result<(Report, Values)> {
         let former = self.read_changes()?;
         let (mut layers, _) = Layers::adopt(former.clone(), config);
-        let request = config.change.clone().unwrap_or_default();
+        let mut request = config.change.clone().unwrap_or_default();
+        // Any change deletes the stored values that were dropped on reading. Resetting one is valid: it applies on older nodes.
+        let is_dropped =
+            |key: &_| config.values.contains_key(key) && !layers.shared.0.contains_key(key);
+        request
+            .values
+            .retain(|key, value| value.is_some() || !is_dropped(key));
         layers.change_shared(&request, Scope::Cluster(config.lineage), &self.written)?;
         layers.override_inherited(&request)?;
         // This node's own values must not hide a mistake from the validation.

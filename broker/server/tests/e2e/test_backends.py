@@ -218,10 +218,10 @@ def test_what_is_known_of_one_client_can_be_forgotten(start, http):
     assert [fields["topic"] for _, _, fields in server.asked] == ["a", "pay", "pay"] * 2
     allowed.clear()
     assert api(broker, "DELETE", "/clients/nobody/authorization/cache")[0] == 404
-    run(broker, "rules", "clear-cache", "one")
+    run(broker, "acl", "clear-cache", "one")
     assert clients[0].publish("a", b"", 1).code == NOT_AUTHORIZED
     assert clients[1].publish("a", b"", 1).code in (0, 0x10)
-    run(broker, "rules", "clear-cache")
+    run(broker, "acl", "clear-cache")
     assert clients[1].publish("a", b"", 1).code == NOT_AUTHORIZED
 
 
@@ -235,6 +235,6 @@ def test_all_nodes_forget_what_was_said(start, tmp_path, idle, http):
     allowed.clear()
     for client in clients:
         assert client.publish("a", b"", 1).code in (0, 0x10), "it is remembered"
-    run(nodes[0], "rules", "clear-cache")
+    run(nodes[0], "acl", "clear-cache")
     for client in clients:
         until(lambda: client.publish("a", b"", 1).code == NOT_AUTHORIZED, "its node asks again")

@@ -32,7 +32,7 @@ def source(start):
     """A broker with a user, a rule, a ban, a configuration change, a session and a retained message."""
     broker = start(ACCESS)
     assert add(broker, "eve", "x").returncode == 0
-    run(broker, "rules", "add", "allow user eve publish,subscribe a/#")
+    run(broker, "acl", "add", "allow user eve publish,subscribe a/#")
     ban(broker, "mallory", "abuse")
     run(broker, "config", "set", LIMIT, "77")
     client = broker.client("device", **EVE, **kept(wire.V5))

@@ -34,7 +34,7 @@ def known(broker):
     """What a node knows of users, bans and rules."""
     users = {f"user {user['user_id']}" for user in api(broker, "GET", USERS)[1]["data"]}
     bans = {f"ban {ban['who']} {ban['reason']}" for ban in api(broker, "GET", "/banned")[1]["data"]}
-    return users | bans | set(run(broker, "rules", "list").splitlines())
+    return users | bans | set(run(broker, "acl", "list").splitlines())
 
 
 def agree(nodes, wanted):
@@ -110,10 +110,10 @@ def test_rules_of_one_node_hold_on_all(nodes):
     for client in clients:
         assert not granted(client, "home/1")
         assert client.publish("home/1", b"", 1).code == NOT_AUTHORIZED
-    run(nodes[0], "rules", "add", "allow user eve publish,subscribe home/#")
+    run(nodes[0], "acl", "add", "allow user eve publish,subscribe home/#")
     for client in clients:
         until(lambda: granted(client, "home/1"), "the rule holds", pause=0.1)
-    run(nodes[1], "rules", "delete", "user", "eve")
+    run(nodes[1], "acl", "delete", "user", "eve")
     for broker, client in zip(nodes, clients):
         until(lambda: broker.counter("client.revoked") == 1, "the subscription ends")
         assert client.publish("home/1", b"", 1).code == NOT_AUTHORIZED
@@ -123,16 +123,16 @@ def test_rules_of_one_node_hold_on_all(nodes):
 def test_a_node_that_was_down_learns_what_has_changed(nodes):
     one, other, victim = nodes
     ban(victim, "mallory", "old")
-    run(victim, "rules", "add", "allow all subscribe old")
+    run(victim, "acl", "add", "allow all subscribe old")
     agree(nodes, {"user eve", "ban mallory old", "allow all subscribe old"})
     victim.kill()
     run(one, "users", "delete", "eve")
     run(one, "bans", "delete", "user", "mallory")
-    run(other, "rules", "delete", "all")
+    run(other, "acl", "delete", "all")
     assert add(other, "bob", "x").returncode == 0
     assert add(one, "trudy", "x").returncode == 0
     ban(other, "trudy", "new")
-    run(one, "rules", "add", "allow user bob subscribe new")
+    run(one, "acl", "add", "allow user bob subscribe new")
     wanted = {"user bob", "user trudy", "ban trudy new", "allow user bob subscribe new"}
     agree([one, other], wanted)
     victim.start()
@@ -165,7 +165,7 @@ def test_the_last_change_holds_whoever_made_it(nodes):
     ban(one, "trudy", "early")
     ban(one, "undone", "early")
     run(one, "bans", "delete", "user", "redone")
-    run(one, "rules", "add", "allow all subscribe early")
+    run(one, "acl", "add", "allow all subscribe early")
     one.kill()
     start_all(others)
     ban(others[0], "trudy", "late")
@@ -191,7 +191,7 @@ def test_a_node_that_joins_gets_everything(nodes, start, tmp_path):
     assert run(nodes[0], "users", "import", str(table)) == "2500 users\n"
     run(nodes[1], "users", "delete", "eve")
     ban(nodes[1], "u0001", "loud")
-    run(nodes[2], "rules", "add", "allow user u2499 subscribe home")
+    run(nodes[2], "acl", "add", "allow user u2499 subscribe home")
     shared = {name: nodes[0].settings[name] for name in ("cluster.key_file", "cluster.seeds", *ACCESS)}
     port = nodes[0].settings["cluster.bind"].rpartition(":")[2]
     new = start(shared | {"node.name": "new", "cluster.bind": f"127.0.0.{NODES + 1}:{port}"})
@@ -213,7 +213,7 @@ def test_everything_is_there_after_all_nodes_have_ended(nodes):
     one, other, third = nodes
     assert add(one, "alice", "x").returncode == 0
     ban(other, "trudy", "loud")
-    run(third, "rules", "add", "allow all subscribe home/#", "allow user eve publish home/#")
+    run(third, "acl", "add", "allow all subscribe home/#", "allow user eve publish home/#")
     agree(nodes, {"user eve", "user alice", "ban trudy loud", "allow all subscribe home/#", "allow user eve publish home/#"})
     run(one, "users", "delete", "eve")
     wanted = {"user alice", "ban trudy loud", "allow all subscribe home/#", "allow user eve publish home/#"}

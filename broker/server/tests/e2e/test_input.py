@@ -18,8 +18,3 @@ def test_a_new_connection_does_not_overtake_the_end_of_the_old_one(idle, io):
         client.send(wire.publish(f"last/{index}", b"%d" % index, retain=index % 2) + wire.disconnect())
         idle.client(f"returning-{index}")
     assert sorted(map(int, watcher.payloads(20))) == list(range(20))
-
-
-@pytest.mark.config({"node.shards": 1, "node.max_batch_delay": "100ms"})
-def test_the_key_and_the_metric_of_read_batching_remain_valid(broker):
-    assert broker.metrics()['skein_shard_read_batches_total{shard="0"}'] == 0

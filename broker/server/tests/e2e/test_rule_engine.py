@@ -197,7 +197,6 @@ def test_the_command_line_manages_rules(broker):
     until(lambda: re.search(r'rule_output.*"topic":"t"', broker.log()), "the output is logged")
     run(broker, "rule-engine", "delete", "r")
     assert len(run(broker, "rule-engine", "list").splitlines()) == 1
-    assert run(broker, "acl", "list") == run(broker, "rules", "list")
 
 
 def test_the_events_of_a_client_come_in_order(broker):

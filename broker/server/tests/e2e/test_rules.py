@@ -27,13 +27,13 @@ def client(broker, name, user):
 def test_rules_hold_as_soon_as_they_are_there(broker):
     alice, bob = client(broker, "a", "alice"), client(broker, "b", "bob")
     assert alice.publish("home", b"", 1).code == NOT_AUTHORIZED
-    run(broker, "rules", "add", "allow user alice,bob publish,subscribe home/#", "allow client b publish secret", "deny all publish secret")
+    run(broker, "acl", "add", "allow user alice,bob publish,subscribe home/#", "allow client b publish secret", "deny all publish secret")
     for reader in (alice, bob):
         assert list(reader.subscribe(("home/+", 0), ("secret", 0)).codes) == [0, NOT_AUTHORIZED]
     assert (alice.publish("secret", b"", 1).code, bob.publish("secret", b"", 1).code) == (NOT_AUTHORIZED, 0x10)
     alice.publish("home/1", b"1")
     assert (alice.expect(wire.PUBLISH).payload, bob.expect(wire.PUBLISH).payload) == (b"1", b"1")
-    run(broker, "rules", "delete", "user", "bob")
+    run(broker, "acl", "delete", "user", "bob")
     until(lambda: broker.counter("client.revoked") == 1, "the subscription ends")
     alice.publish("home/1", b"2")
     assert alice.expect(wire.PUBLISH).payload == b"2"
@@ -54,8 +54,8 @@ def test_rules_hold_as_soon_as_they_are_there(broker):
 
 
 def test_rules_outlast_the_process_and_go_to_another(broker, start):
-    run(broker, "rules", "add", "allow user alice publish qos 0,1 retain false home/#", "allow all subscribe eq #")
-    run(broker, "rules", "add", "allow client 'a b' publish x, y".replace("'", '"'))
+    run(broker, "acl", "add", "allow user alice publish qos 0,1 retain false home/#", "allow all subscribe eq #")
+    run(broker, "acl", "add", "allow client 'a b' publish x, y".replace("'", '"'))
     expected = [
         'allow client "a b" publish x',
         'allow client "a b" publish y',
@@ -65,16 +65,16 @@ def test_rules_outlast_the_process_and_go_to_another(broker, start):
     broker.process.kill()
     broker.process.wait()
     broker.start()
-    assert run(broker, "rules", "list").splitlines() == expected
+    assert run(broker, "acl", "list").splitlines() == expected
     assert client(broker, "c", "alice").publish("x", b"", 1).code == NOT_AUTHORIZED
     assert client(broker, "a b", "alice").publish("x", b"", 1).code != NOT_AUTHORIZED
     other = start({"authorization.sources": [{"type": "built_in_database"}]})
     for form in ((), ("--json",)):
-        (broker.folder / "rules").write_text(run(broker, "rules", "list", *form))
-        assert run(other, "rules", "import", str(broker.folder / "rules")) == "4 rules: 4 added, 0 removed\n"
-        assert run(other, "rules", "list").splitlines() == expected
-        run(other, "rules", "delete", "everybody")
-        assert run(other, "rules", "list") == ""
+        (broker.folder / "rules").write_text(run(broker, "acl", "list", *form))
+        assert run(other, "acl", "import", str(broker.folder / "rules")) == "4 rules: 4 added, 0 removed\n"
+        assert run(other, "acl", "list").splitlines() == expected
+        run(other, "acl", "delete", "everybody")
+        assert run(other, "acl", "list") == ""
 
 
 def test_all_rules_fit_into_a_file(broker, start):
@@ -84,42 +84,42 @@ def test_all_rules_fit_into_a_file(broker, start):
         "allow user alice publish,subscribe home/#",
         "allow all subscribe eq #",
     ]
-    run(broker, "rules", "add", *rules)
+    run(broker, "acl", "add", *rules)
     other = start({"authorization.sources": [{"type": "built_in_database"}]})
     file = broker.folder / "rules"
     for form in ("--csv", "--json", None):
-        file.write_text(run(broker, "rules", "export", *filter(None, [form])))
-        assert run(other, "rules", "import", str(file), "--dry-run") == "4 rules: 4 would be added, 0 would be removed\n"
-        assert run(other, "rules", "list") == ""
-        assert run(other, "rules", "import", str(file)) == "4 rules: 4 added, 0 removed\n"
-        assert run(other, "rules", "import", str(file)) == "4 rules: 0 added, 0 removed\n"
-        assert run(other, "rules", "list").splitlines() == rules
+        file.write_text(run(broker, "acl", "export", *filter(None, [form])))
+        assert run(other, "acl", "import", str(file), "--dry-run") == "4 rules: 4 would be added, 0 would be removed\n"
+        assert run(other, "acl", "list") == ""
+        assert run(other, "acl", "import", str(file)) == "4 rules: 4 added, 0 removed\n"
+        assert run(other, "acl", "import", str(file)) == "4 rules: 0 added, 0 removed\n"
+        assert run(other, "acl", "list").splitlines() == rules
         if form != "--json":
-            run(other, "rules", "delete", "everybody")
+            run(other, "acl", "delete", "everybody")
             continue
         # Nobody else's rules change, and these hold at once.
         reader = other.client("r")
         assert reader.subscribe(("news", 0)).codes[0] == NOT_AUTHORIZED
         file.write_text("permission,action,topic\nallow,subscribe,news\n")
-        assert run(other, "rules", "import", str(file)) == "1 rules: 1 added, 1 removed\n"
+        assert run(other, "acl", "import", str(file)) == "1 rules: 1 added, 1 removed\n"
         assert reader.subscribe(("news", 0)).codes[0] == 0
-        assert run(other, "rules", "list").splitlines() == [*rules[:3], "allow all subscribe news"]
-        run(other, "rules", "delete", "everybody")
+        assert run(other, "acl", "list").splitlines() == [*rules[:3], "allow all subscribe news"]
+        run(other, "acl", "delete", "everybody")
 
 
 def test_a_file_with_a_mistake_changes_nothing(broker):
     file = broker.folder / "rules.csv"
     file.write_text("username,permission,action,topic,qos\nalice,allow,all,a,\nbob,maybe,all,a,\nbob,allow,all,a,7\n")
-    ran = broker.cli("rules", "import", str(file), "--config", str(broker.config_file()))
+    ran = broker.cli("acl", "import", str(file), "--config", str(broker.config_file()))
     assert ran.returncode == 1 and "line 3: `permission`" in ran.stderr and "line 4: `qos`" in ran.stderr, ran
     rule = {"topic": "a", "permission": "allow", "action": "all"}
     imported = RULES.replace("/rules", "/import_rules")
     status, problem = api(broker, "POST", imported, [{"username": "alice", "rules": [rule]}, {"username": "bob", "rules": [rule | {"qos": 7}]}])
     assert (status, problem["code"]) == (400, "BAD_REQUEST") and problem["message"].startswith("line 1: `qos`")
-    assert run(broker, "rules", "list") == ""
+    assert run(broker, "acl", "list") == ""
     assert api(broker, "POST", imported, [{"username": "alice", "rules": [rule]}]) == (200, {"total": 1, "added": 1, "removed": 0})
     assert api(broker, "POST", f"{imported}?existing=refuse", [{"username": "alice", "rules": [rule]}])[0] == 409
-    assert run(broker, "rules", "list") == "allow user alice publish,subscribe a\n"
+    assert run(broker, "acl", "list") == "allow user alice publish,subscribe a\n"
 
 
 def test_programs_change_rules_by_the_names_that_they_know(broker):
@@ -145,7 +145,7 @@ def test_programs_change_rules_by_the_names_that_they_know(broker):
 
 def test_rules_that_would_hold_for_nobody_are_refused(start):
     broker = start()
-    ran = broker.cli("rules", "add", "allow all publish a", "--config", str(broker.config_file()))
+    ran = broker.cli("acl", "add", "allow all publish a", "--config", str(broker.config_file()))
     assert ran.returncode == 1 and "type = built_in_database" in ran.stderr
 
 
@@ -157,5 +157,5 @@ def test_rules_can_be_for_some_clients_only(broker):
     for name, code in (("gw-1", 0), ("gw", NOT_AUTHORIZED)):
         assert client(broker, name, "alice").subscribe(("x", 0)).codes[0] == code
     line = 'allow user alice client ~"gw-[0-9]+" from 127.0.0.0/8,::1/128 listener ~"tcp:.*" user ~"al.*" publish,subscribe x'
-    assert run(broker, "rules", "list").split("\n")[0] == line
+    assert run(broker, "acl", "list").split("\n")[0] == line
     assert api(broker, "PUT", path, {"rules": [{**rule, "zone_re": "("}]})[0] == 400

@@ -1,6 +1,6 @@
 """What keeps and what removes the messages of a device that is offline for long.
 
-`SKEIN_BIN=PROGRAM python test_sleeping_devices.py` writes the sample. Keep it unchanged once 0.6.0 is released.
+`SKEIN_BIN=PROGRAM python test_sleeping_devices.py` writes the sample, with the program of 0.6.0. Keep it unchanged.
 """
 
 import json
@@ -14,9 +14,8 @@ import pytest
 import old_cluster
 import wire
 from bridges import ok
-from broker import HOST, Broker, free_port, until
+from broker import Broker, until
 from datagrams import gateway
-from replicated import SMALL, join, wait_until_replicated
 
 pytestmark = pytest.mark.skein
 EXPIRY, GATEWAY_EXPIRY = "mqtt.session_expiry_interval", "gateway.mqttsn.session_expiry_interval"
@@ -83,57 +82,32 @@ def test_the_longest_queue_loses_first_and_is_named(start):
     assert [len(device.message().payload) for _ in range(10)] == [20_000] * 10
 
 
-def test_an_upgraded_broker_keeps_two_hours_until_its_operator_decides(start, tmp_path):
+def test_a_broker_of_an_earlier_release_gets_14_days(start, tmp_path):
     with tarfile.open(old_cluster.SAMPLES / "0.1.0.tar.xz") as archive:
         archive.extractall(tmp_path)
-    own = {"node.data_dir": str(tmp_path / "n0")}
     # The sample is that of a cluster node, so only its users are kept.
     (tmp_path / "n0/store").rename(tmp_path / "store")
-    broker = start(own | gateway("mqttsn")[0])
+    broker = start({"node.data_dir": str(tmp_path / "n0")} | gateway("mqttsn")[0])
     for key in (EXPIRY, GATEWAY_EXPIRY):
-        assert re.search("2h.*upgrade", shown(broker, key))
-    assert broker.terminate() == 0
-    # The file takes precedence, and the kept default does not bring back a gateway.
-    broker = start(own | {EXPIRY: "3d"})
-    assert "3d" in shown(broker, EXPIRY)
-    assert not shown(broker, GATEWAY_EXPIRY)
-    skein(broker, "config", "reset", EXPIRY)
-    assert broker.terminate() == 0
-    assert "14d" in shown(start(own), EXPIRY)
+        assert "14d" in shown(broker, key)
 
 
-def test_an_upgraded_cluster_shares_two_hours_with_new_nodes_and_resets_it_everywhere(start, tmp_path):
-    absent_target = f"http://{HOST}:{free_port()}"
-    settings = old_cluster.unpack("0.4.0", tmp_path, absent_target)
-    nodes = [old_cluster.start_old(start, it | SMALL) for it in settings]
-    wait_until_replicated(nodes)
-    # The cluster's rule needs the action of the configuration file.
-    bridge = {key: value for key, value in settings[0].items() if key.startswith(("actions", "connectors"))}
-    nodes.append(join(start, nodes[0], "n3", bridge | SMALL))
-    for node in nodes:
-        node.expect_log("bridge_down|partitions_too_few")
-
-    def all_have(pattern):
-        return all(re.search(pattern, shown(it, EXPIRY)) for it in nodes)
-
-    def is_shared(node):
-        changes = json.loads((tmp_path / node.settings["node.name"] / "changes.json").read_text())
-        return changes[EXPIRY].get("scope", "").startswith("cluster:")
-
-    until(lambda: all_have("2h.*upgrade") and all(map(is_shared, nodes[:3])), "all share it", 30, 0.3)
-    skein(nodes[3], "config", "reset", EXPIRY)
-    until(lambda: all_have("14d"), "all have the default", 30, 0.3)
-
-
-def test_a_stored_session_and_kept_default_of_0_6_0_open(start, tmp_path):
+def test_the_two_hours_that_0_6_0_kept_are_dropped_and_those_of_an_operator_stay(start, tmp_path):
     with tarfile.open(SAMPLE) as archive:
         archive.extractall(tmp_path)
     own = {"node.data_dir": str(tmp_path / "upgraded")}
-    # The session's two hours are long over, so it lasts only if its record lets the setting extend it.
+    # The sample grows older than any finite interval. Its session lasts only if its record lets the setting extend it.
     broker = start(own | {EXPIRY: "infinity"})
     assert broker.client("valve", wire.V311, clean=False).message().payload == b"open"
     assert broker.terminate() == 0
-    assert re.search("2h.*upgrade", shown(start(own), EXPIRY))
+    broker = start(own)
+    assert "14d" in shown(broker, EXPIRY)
+    skein(broker, "config", "set", EXPIRY, "2h")
+    assert broker.terminate() == 0
+    assert "2h" in shown(broker.start(), EXPIRY)
+    # Version 1 is that of the upgrade.
+    skein(broker, "config", "rollback", "1")
+    assert "14d" in shown(broker, EXPIRY)
 
 
 def write_sample(folder):

@@ -418,6 +418,7 @@ CHANGING_CLUSTERS = (
     "test_secrets.py::test_pem_text_is_replicated_and_survives_a_restart",
     "test_secrets.py::test_a_revocation_reaches_nodes_that_cannot_apply_another_change",
     "test_stored_formats.py::test_a_majority_raises_an_old_level",
+    "test_stored_changes.py::test_a_cluster",
     "test_stored_formats.py::test_the_directories_of_a_killed_cluster_open_under_their_partition_map",
     "test_streams_cluster.py",
 )

@@ -68,7 +68,7 @@ pub fn values_of(changes: &Changes) -> Values {
     changes.0.clone().into_iter().map(entry).collect()
 }
 
-/// The inverse of [`values_of`], which gives every change the same `scope`.
+/// The inverse of [`values_of`] for [stored values](Changes::from_stored). It gives every change the same `scope`.
 #[must_use]
 pub fn changes_of(values: Values, scope: Scope) -> Changes {
     let change = |(key, Entry { value, by, at })| {
@@ -82,7 +82,7 @@ pub fn changes_of(values: Values, scope: Scope) -> Changes {
             },
         )
     };
-    Changes(values.into_iter().map(change).collect())
+    Changes::from_stored(values.into_iter().map(change))
 }
 
 /// The changes in force; none if they can't be read.

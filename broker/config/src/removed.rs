@@ -1,0 +1,47 @@
+//! What earlier releases stored as run-time changes, and this one does not use: removed keys, and defaults that nobody chose.
+
+use crate::changes::segments;
+use crate::document::parse_value;
+use crate::json::json;
+use crate::{Change, Origin, is_at_or_below};
+
+/// The keys that an earlier release had, each with the reason for its removal. Backups keep them, so no entry is ever deleted.
+const REMOVED_KEYS: [(&str, &str); 1] = [(
+    "node.max_batch_delay",
+    "input is read as soon as it arrives",
+)];
+
+/// The author under which 0.6.0 stored a value of two hours for [`UPGRADE_KEYS`].
+const UPGRADE_AUTHOR: &str = "an upgrade of Skein";
+
+const UPGRADE_KEYS: [&str; 2] = [
+    "gateway.mqttsn.session_expiry_interval",
+    "mqtt.session_expiry_interval",
+];
+
+/// Why `key` no longer exists, if an earlier release had it.
+pub(crate) fn reason(key: &str) -> Option<&'static str> {
+    REMOVED_KEYS.iter().find(|it| it.0 == key).map(|it| it.1)
+}
+
+/// The part of a stored change that still applies, if any.
+pub(crate) fn migrated((key, mut change): (String, Change)) -> Option<(String, Change)> {
+    if change.by == UPGRADE_AUTHOR && UPGRADE_KEYS.contains(&key.as_str()) {
+        return None;
+    }
+    for (removed, _) in REMOVED_KEYS {
+        if is_at_or_below(&key, removed) {
+            return None;
+        }
+        // The change of a whole section may include the key.
+        if is_at_or_below(removed, &key)
+            && let Some(path) = segments(&removed[key.len() + 1..])
+            && let Ok(mut section) = parse_value(&change.value, &Origin::Default)
+            && section.at(&path).is_some()
+        {
+            section.remove(&path);
+            change.value = json(section).to_string();
+        }
+    }
+    Some((key, change))
+}

@@ -1,0 +1,66 @@
+//! Removed keys, and the session expiry that 0.6.0 stored on an upgraded broker.
+
+use broker_config::{Change, Changes, Origin, Scope, load_changed};
+
+use crate::load::read;
+
+const UPGRADE: &str = "an upgrade of Skein";
+const REMOVED: &str = "`node.max_batch_delay` has been removed";
+
+fn change(key: &str, value: &str, by: &str) -> Changes {
+    let [value, by, at] = [value, by, "noon"].map(str::to_owned);
+    let change = Change {
+        value,
+        by,
+        at,
+        scope: Scope::Node,
+    };
+    Changes([(key.to_owned(), change)].into())
+}
+
+/// The change after it is written and read again.
+fn stored(key: &str, value: &str, by: &str) -> Changes {
+    Changes::parse(&change(key, value, by).to_string()).expect("it was written so")
+}
+
+#[test]
+fn the_two_hours_of_an_upgrade_are_dropped_and_those_of_an_operator_stay() {
+    for section in ["mqtt", "gateway.mqttsn"] {
+        let key = format!("{section}.session_expiry_interval");
+        assert_eq!(stored(&key, "2h", UPGRADE), Changes::default());
+        assert_eq!(stored(&key, "2h", "ada"), change(&key, "2h", "ada"));
+    }
+}
+
+#[test]
+fn a_stored_change_loses_a_removed_key_and_keeps_the_rest_of_its_section() {
+    let alone = stored("node.max_batch_delay", "10ms", "ada");
+    assert_eq!(alone, Changes::default());
+    for section in [
+        "{max_batch_delay = 10ms, weight = 7, max_memory = 1GB}",
+        r#"{"max_batch_delay":"10ms","max_memory":"1GB","weight":7}"#,
+    ] {
+        let loaded = load_changed(None, &stored("node", section, "ada"), []).unwrap();
+        let changed = loaded.values.iter();
+        let changed = changed.filter(|it| matches!(it.origin, Origin::Change { .. }));
+        assert_eq!(
+            changed.map(|it| (&*it.path, &*it.text)).collect::<Vec<_>>(),
+            [("node.weight", "7"), ("node.max_memory", "1GB")]
+        );
+    }
+    let other = "{weight = 7}";
+    assert_eq!(stored("node", other, "ada"), change("node", other, "ada"));
+}
+
+#[test]
+fn a_removed_key_is_refused_in_the_file_the_environment_and_a_new_change() {
+    let variable = ("SKEIN__NODE__MAX_BATCH_DELAY".to_owned(), "4ms".to_owned());
+    let new = change("node.max_batch_delay", "4ms", "ada");
+    for error in [
+        read("removed", "node.max_batch_delay = 4ms").unwrap_err(),
+        load_changed(None, &Changes::default(), [variable]).unwrap_err(),
+        load_changed(None, &new, []).unwrap_err(),
+    ] {
+        assert!(error.to_string().contains(REMOVED), "{error}");
+    }
+}
