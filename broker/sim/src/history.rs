@@ -226,7 +226,7 @@ pub(crate) struct History {
     pub(crate) connections: Vec<Connection>,
     /// Indexed by process number.
     pub(crate) restarts: Vec<Restart>,
-    /// Drops at the per-client or global queue limit.
+    /// The drops at a queue limit that the broker reports. They excuse no loss, but must cover those that are excused.
     pub(crate) drops: BTreeMap<ClientNumber, u64>,
     /// Drops that could not be attributed to a client.
     pub(crate) drops_unattributed: u64,
@@ -341,6 +341,13 @@ impl History {
     pub(crate) fn restarts_since(&self, since: Option<Seq>) -> usize {
         let later = |restart: &&Restart| since.is_none_or(|since| restart.seq > since);
         self.restarts.iter().filter(later).count()
+    }
+
+    /// Whether the broker has crashed between its sending of two deliveries.
+    pub(crate) fn has_crashed(&self, first: &Delivery, second: &Delivery) -> bool {
+        let ended = self.process_of(first.link) as usize..self.process_of(second.link) as usize;
+        let mut restarts = self.restarts.get(ended).into_iter().flatten();
+        restarts.any(|restart| restart.is_crash)
     }
 
     /// Records the exit of the broker process.

@@ -36,9 +36,9 @@ fn shown(trace: &str) -> &str {
     tail(trace, LINES_SHOWN)
 }
 
-/// In this seed, a subscriber gets a retained value and then the live message before it. Its full queue drops the next.
+/// In this seed, a replay finds a retained value whose predecessor is still on its way to the subscriber.
 #[test]
-fn a_full_queue_can_leave_a_subscriber_with_an_older_value() {
+fn a_retained_value_does_not_overtake_an_older_live_one() {
     run_all([(115_503_479, 2)].into_iter());
 }
 

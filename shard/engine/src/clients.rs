@@ -85,9 +85,7 @@ pub(crate) use self::pending::{
     Authorization, Authorized, EnhancedAuth, PendingPacket, Prefetching, ResumeCheck, Wait,
 };
 pub(crate) use self::persistent::{MovedEntry, from_record, order, to_record};
-pub(crate) use self::retained_replay::{
-    BACKOFF_MAX, BACKOFF_MIN, RetainedReplay, is_session_state,
-};
+pub(crate) use self::retained_replay::{BACKOFF_MIN, RetainedReplay, is_session_state};
 pub(crate) use self::retained_runs::{RetainOutcome, Run};
 pub use self::rewrite::Placeholders;
 pub(crate) use self::rewrite::{

@@ -30,7 +30,7 @@ use self::cluster::Cluster;
 use self::fast_path::FastPathBuffers;
 use self::publish::{Broadcasts, Delayed, GroupBacklog, InternalPublishes, Shedding};
 use self::shutdown::Stopping;
-use self::subscribe::{RetainedStore, Subscribing};
+use self::subscribe::{RetainedBarrier, RetainedStore, Subscribing};
 use crate::admission::Refused;
 use crate::clients::{Clients, Connection};
 use crate::interface::{GroupPick, Handover, Input, MemoryPressure, Outputs};
@@ -63,6 +63,7 @@ pub struct Engine {
     /// Whether an entry point is called within another one, for a connection that another node proxies.
     is_nested_call: bool,
     retained: RetainedStore,
+    retained_barrier: RetainedBarrier,
     subscribing: Subscribing,
     internal: InternalPublishes,
     delayed: Delayed,
@@ -107,6 +108,7 @@ impl Engine {
             has_long_work: false,
             is_nested_call: false,
             retained: RetainedStore::new(&settings.retained),
+            retained_barrier: RetainedBarrier::new(info.shards),
             subscribing: Subscribing::new(),
             internal: InternalPublishes::new(),
             delayed: Delayed::default(),

@@ -42,7 +42,7 @@ pub use self::output::{Output, Outputs};
 pub(crate) use self::ring::Block;
 pub use self::ring::{
     BlockNotice, DedupTag, GroupPick, Handover, InterestOptions, Interested, NotRetained, Picks,
-    Publish, RequestId, RetainedChunk, RetainedQuery, Retaining, RingMessage, RingReply,
+    Publish, RequestId, RetainedChunk, RetainedQuery, Retaining, RingMessage, RingReply, Unrouted,
 };
 pub(crate) use self::stream::{Fetch, Poll, StreamBody};
 pub use self::stream::{

@@ -53,7 +53,7 @@ pub use interface::{
     RingMessage, RingReply, RpcEnvelope, STREAM_GRACE_PERIOD, SampledDrop, SessionCopy,
     SharedSubscription, SlowState, SlowView, StoredStream, StreamCommand, StreamMismatch,
     StreamPage, StreamQuery, StreamReply, StreamRpc, StreamStats, SubscriptionFilter,
-    SubscriptionView, TopicCounts, TraceEvent, TraceTarget, TracedPublish,
+    SubscriptionView, TopicCounts, TraceEvent, TraceTarget, TracedPublish, Unrouted,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
 pub use metrics::{

@@ -74,6 +74,8 @@ impl Driver {
             | RingMessage::NodeInterest(_)
             | RingMessage::Presence(_)
             | RingMessage::RouteQuery(..)
+            | RingMessage::RetainedBarrier(_)
+            | RingMessage::RetainedBarrierPassed(..)
             | RingMessage::RetainedQuery(..)
             | RingMessage::Backpressure(_)
             | RingMessage::Stream(_)

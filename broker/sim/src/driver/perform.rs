@@ -171,6 +171,8 @@ impl Driver {
             | RingMessage::NodeReconnected(_)
             | RingMessage::NodeInterest(_)
             | RingMessage::Presence(_)
+            | RingMessage::RetainedBarrier(_)
+            | RingMessage::RetainedBarrierPassed(..)
             | RingMessage::RetainedQuery(..)
             | RingMessage::RetainedStore(..)
             | RingMessage::Backpressure(_)

@@ -1,5 +1,5 @@
-//! A new subscriber gets the latest retained message of each topic, and no existing subscriber ends
-//! with an older one.
+//! A new subscriber gets the latest retained message of each topic, no existing subscriber ends
+//! with an older one, and none gets a live value that is older than a retained one that it has.
 //!
 //! Concurrent messages from different publishers are unordered, so any of them may win.
 //!
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wire_message::Qos;
 
 use crate::context::SimContext;
-use crate::history::{History, PublishId, Published, Session};
+use crate::history::{Delivery, History, PublishId, Published, Session};
 use crate::links::LinkId;
 use crate::violation::{Checked, ensure};
 
@@ -53,6 +53,7 @@ pub(crate) fn check(context: &SimContext) -> Checked {
             .filter(|session| !is_shared(session))
         {
             check_live(history, session, topic)?;
+            check_after_retained(history, session, topic)?;
         }
     }
     ensure(found.is_empty(), "retained", || {
@@ -92,13 +93,9 @@ fn check_live(history: &History, session: &Session, topic: &str) -> Checked {
         .iter()
         .any(|one| one.retain_as_published);
     let last = history.message(*last);
-    // A retained copy can precede the live messages that lead up to it, and a full queue can drop the last of those.
-    let has_dropped = history.drops.get(&session.client).is_some_and(|it| *it > 0);
-    let newer = before.iter().find(|(newer, other, has_retain)| {
+    let newer = before.iter().find(|(newer, other, _)| {
         let newer = history.message(*newer);
-        let is_ordered = (*is_replayed && is_distinguishable)
-            || (newer.publisher == last.publisher
-                && !(*has_retain && is_distinguishable && has_dropped));
+        let is_ordered = (*is_replayed && is_distinguishable) || newer.publisher == last.publisher;
         other == qos && is_ordered && supersedes(newer, last)
     });
     ensure(newer.is_none(), "retained", || {
@@ -107,6 +104,35 @@ fn check_live(history: &History, session: &Session, topic: &str) -> Checked {
             session.client
         )
     })
+}
+
+/// Checks that no value first arrives after a retained copy of its replacement.
+///
+/// There is no order across QoS levels. A crash can lose the replacement, and undo the drop of the older value.
+fn check_after_retained(history: &History, session: &Session, topic: &str) -> Checked {
+    // With Retain As Published, the flag may be that of a live message, which is ordered only within its publisher.
+    let mut subscriptions = session.subscriptions.iter();
+    let is_distinguishable = !subscriptions.any(|one| one.retain_as_published);
+    let (mut seen, mut copies) = (BTreeSet::new(), Vec::<(&Delivery, &Published)>::new());
+    for delivery in session.deliveries.iter().filter(|it| it.topic == topic) {
+        let Some(id) = delivery.message.filter(|id| history.message(*id).retain) else {
+            continue;
+        };
+        let message = history.message(id);
+        let newer = copies.iter().find(|(copy, newer)| {
+            copy.qos == delivery.qos
+                && (is_distinguishable || newer.publisher == message.publisher)
+                && supersedes(newer, message)
+                && !history.has_crashed(copy, delivery)
+        });
+        ensure(!seen.insert(id) || newer.is_none(), "retained", || {
+            format!("{:?} got {delivery:?} after {newer:?}", session.client)
+        })?;
+        if delivery.retain {
+            copies.push((delivery, message));
+        }
+    }
+    Ok(())
 }
 
 /// The messages that may be the last one retained on a topic; `None` stands for none at all.

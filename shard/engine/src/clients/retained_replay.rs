@@ -5,8 +5,11 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use shard_topics::{RetainedCursor, Subscription, SubscriptionId};
-use wire_message::{Instant, Message, Qos, ShardSet, TopicFilter, TopicName, TopicRef};
+use wire_message::{Instant, Message, Qos, ShardId, ShardSet, TopicFilter, TopicName, TopicRef};
 
+use super::Clients;
+use crate::interface::Unrouted;
+use crate::key::SessionKey;
 use crate::limits::SUPERSEDED_MAX;
 
 /// A session's retained replays in subscription order, at most one per subscription.
@@ -79,7 +82,7 @@ impl RetainedReplays {
                 // Its record is deleted or belongs to another subscription.
                 replay.is_marked_pending = false;
             }
-            replay.id != id || replay.is_fetching
+            replay.id != id || replay.awaits_answer()
         });
     }
 }
@@ -95,7 +98,11 @@ pub(crate) struct RetainedReplay {
     pub(crate) cursor: Option<RetainedCursor>,
     pub(crate) chunk: VecDeque<Arc<Message>>,
     pub(crate) is_fetching: bool,
-    /// The retry time and current backoff, if the owner was not ready, or a live message is awaited.
+    /// The shards from which live messages may still come that are older than the chunk's.
+    pub(crate) unpassed: ShardSet,
+    /// How many of them are being asked.
+    pub(crate) barriers: u16,
+    /// The retry time and current backoff, if a shard was not ready, or a live message is awaited.
     pub(crate) backoff: Option<(Instant, Duration)>,
     /// The topics that have been delivered live since the replay began.
     pub(crate) superseded: BTreeSet<TopicName>,
@@ -108,7 +115,33 @@ pub(crate) struct RetainedReplay {
 
 impl RetainedReplay {
     pub(crate) fn is_finished(&self) -> bool {
-        self.chunk.is_empty() && self.owners.is_empty() && !self.is_fetching
+        self.chunk.is_empty() && self.owners.is_empty() && !self.awaits_answer()
+    }
+
+    pub(crate) const fn awaits_answer(&self) -> bool {
+        self.is_fetching || self.barriers > 0
+    }
+
+    /// Postpones the next request, for twice as long as the last time.
+    pub(crate) fn back_off(&mut self, now: Instant) {
+        let backoff = self
+            .backoff
+            .map_or(BACKOFF_MIN, |(_, it)| BACKOFF_MAX.min(2 * it));
+        self.backoff = Some((now + backoff, backoff));
+    }
+
+    /// Handles a shard's answer to the barrier. It is asked again if it has still to route a predecessor of a message in the chunk.
+    pub(crate) fn pass_barrier(&mut self, from: ShardId, unrouted: &Unrouted, now: Instant) {
+        self.barriers -= 1;
+        let is_early = |message: &Arc<Message>| {
+            let since = unrouted.publishers.get(&message.publisher());
+            since.is_some_and(|since| *since <= message.received_at())
+        };
+        if self.chunk.iter().any(is_early) {
+            self.back_off(now);
+        } else {
+            self.unpassed.remove(from);
+        }
     }
 
     /// Until when the chunk waits, if one of its messages has been published since the replay began. That is stored before it
@@ -122,9 +155,16 @@ impl RetainedReplay {
     }
 }
 
-/// The initial and maximum backoff for an owner that is not ready.
+impl Clients {
+    /// The replay that a session is working on.
+    pub(crate) fn front_replay(&mut self, key: SessionKey) -> Option<&mut RetainedReplay> {
+        self.sessions.get_mut(key)?.replays_mut()?.queue.front_mut()
+    }
+}
+
+/// The initial and maximum backoff for a shard that is not ready.
 pub(crate) const BACKOFF_MIN: Duration = Duration::from_millis(4);
-pub(crate) const BACKOFF_MAX: Duration = Duration::from_millis(256);
+const BACKOFF_MAX: Duration = Duration::from_millis(256);
 
 /// How long after its arrival a retained message can be expected live. If it does not come, the replay sends it.
 const LIVE_COPY_WAIT: Duration = Duration::from_millis(100);

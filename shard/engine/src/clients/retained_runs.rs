@@ -66,6 +66,11 @@ impl RetainedRuns {
         self.runs.is_empty()
     }
 
+    /// Whether the runs were stored together, ahead of their packets.
+    pub(crate) fn is_batch(&self) -> bool {
+        self.runs.front().is_some_and(|(run, _)| run.bytes > 0)
+    }
+
     /// The outcome for the front packet.
     pub(crate) fn front(&self) -> Option<&RetainOutcome> {
         self.runs.front()?.1.as_ref()

@@ -96,6 +96,10 @@ impl Engine {
             RingMessage::Publishes(all) => {
                 self.publishes_forwarded(from, all, Written::default(), now, out);
             }
+            RingMessage::RetainedBarrier(id) => self.answer_retained_barrier(from, id, now, out),
+            RingMessage::RetainedBarrierPassed(id, unrouted) => {
+                self.end_retained_barrier((from, id), &unrouted, now, out);
+            }
             RingMessage::RetainedQuery(id, query) => {
                 self.answer_retained(from, id, *query, now, out);
             }

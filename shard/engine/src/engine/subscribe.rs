@@ -8,6 +8,7 @@ mod options;
 mod persistent;
 mod register;
 mod retained;
+mod retained_barrier;
 mod retained_replay;
 mod unsubscribe;
 
@@ -35,6 +36,7 @@ use crate::streams::is_stream_group;
 pub(crate) use self::interest::InterestHandler;
 pub(crate) use self::persistent::RecordHandler;
 pub(crate) use self::retained::{Excess, RetainedStore, hold_retained};
+pub(crate) use self::retained_barrier::RetainedBarrier;
 pub(crate) use self::retained_replay::ReplayHandler;
 
 /// SUBSCRIBEs that await answers. One for each connection at the most.

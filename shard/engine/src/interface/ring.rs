@@ -10,13 +10,14 @@
 
 use core::net::SocketAddr;
 use shard_replication::PartitionId;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_link::Peer;
 use cluster_link::link::DeliveryTag;
 use shard_topics::{Mark, Presence, RetainedCursor, RouteQuery, SessionIndex};
 use store_model::{Origin, Receipt, StoredReceipt};
-use wire_message::{Instant, Message, TopicFilter};
+use wire_message::{Instant, Message, PublisherId, TopicFilter};
 
 use super::StreamRpc;
 use super::batch::PublishBatch;
@@ -91,6 +92,10 @@ pub enum RingMessage {
     Publishes(Vec<Publish>),
     /// Which shards have sessions for these topics? Answered with [`RingReply::Route`].
     RouteQuery(RequestId, Box<RouteQuery>),
+    /// A barrier behind the messages that the receiver has routed to the sender. It takes no request slot.
+    RetainedBarrier(RequestId),
+    /// The answer to [`Self::RetainedBarrier`]. Unlike a reply, it cannot overtake those messages.
+    RetainedBarrierPassed(RequestId, Box<Unrouted>),
     /// Request matching retained messages. Answered with [`RingReply::Retained`].
     RetainedQuery(RequestId, Box<RetainedQuery>),
     /// Store a retained message, or delete it if the payload is empty. Answered with
@@ -186,6 +191,8 @@ impl RingMessage {
             | Self::Presence(_)
             | Self::Publish(_)
             | Self::Publishes(_)
+            | Self::RetainedBarrier(_)
+            | Self::RetainedBarrierPassed(..)
             | Self::StoredBarrier(_)
             | Self::StoredBarrierPassed(_)
             | Self::Stream(_)
@@ -267,6 +274,15 @@ pub struct RetainedChunk {
     pub messages: Vec<Arc<Message>>,
     /// The cursor for the next page, or `None` at the end.
     pub after: Option<RetainedCursor>,
+}
+
+/// The retained messages that a shard has received, and may have stored, but has not routed yet.
+#[derive(Clone, Debug)]
+pub struct Unrouted {
+    /// When the shard looked.
+    pub(crate) at: Instant,
+    /// Their publishers, each with the arrival time of its oldest one.
+    pub(crate) publishers: BTreeMap<PublisherId, Instant>,
 }
 
 /// A reply in the ring of replies.

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use shard_engine::Settings;
 use shard_engine::limits::RETAINED_CHUNK_MAX;
-use wire_message::Qos;
+use shard_engine::{Input, RingMessage, RingReply, Settings};
+use shard_testkit::{Node, Transit};
+use wire_message::{Qos, ShardId};
 use wire_mqtt::{FilterRequest, Packet, Publish, Version};
 
 use super::clients::{publish_packet, subscribe_packet, topic};
@@ -40,6 +41,69 @@ fn a_message_that_is_published_after_suback_arrives_once_without_retain() {
         assert_eq!(flags, [false], "{name}");
     }
     assert!(rounds_with_replay_in_transit > 0);
+}
+
+/// Publishes two values in one read and subscribes, while the rings hold back what `is_slow` selects. Returns the values that
+/// the subscriber gets.
+fn values_despite(name: &str, is_slow: fn(ShardId, &Transit) -> bool) -> Vec<String> {
+    let mut broker = Broker::with(Settings::default(), 3);
+    let publisher = broker.client(Version::V5, &broker.id_on(0, "p"));
+    let subscriber = broker.client(Version::V5, &broker.id_on(1, "s"));
+    broker.subscribe(subscriber, name, Qos::AtMostOnce);
+    let mut bytes = Vec::new();
+    for value in [b"1", b"2"] {
+        let publish = Publish {
+            retain: true,
+            ..Publish::new(topic(name), value)
+        };
+        let encoded = Packet::Publish(publish).encode(Version::V5, &mut bytes);
+        encoded.expect("the packet is valid");
+    }
+    let now = broker.now;
+    Node::send(&mut broker, publisher, &bytes, now);
+    while broker.deliver(now, |to, item| !is_slow(to, item)) {}
+    let filters = [FilterRequest::new(name, Qos::AtMostOnce)];
+    broker.send_unsettled(
+        subscriber,
+        &Packet::Subscribe(subscribe_packet(2, &filters)),
+    );
+    while broker.deliver(now, |to, item| !is_slow(to, item)) {}
+    broker.settle();
+    broker.advance(Duration::from_secs(1));
+    let messages = broker.messages(subscriber).into_iter();
+    messages.map(|(_, value)| value).collect()
+}
+
+#[test]
+fn a_retained_message_does_not_overtake_an_older_value_in_a_ring() {
+    for number in 0..12 {
+        let values = values_despite(&format!("state/{number}"), |to, item| {
+            to == ShardId(1)
+                && matches!(item, Transit::Input(Input::Entry { from: ShardId(0), entry })
+                    if !matches!(entry, RingMessage::RetainedStore(..) | RingMessage::RouteQuery(..)))
+        });
+        assert_eq!(values, ["1", "2"], "state/{number}");
+    }
+}
+
+#[test]
+fn a_retained_message_does_not_overtake_an_older_value_that_is_not_routed_yet() {
+    for number in 0..12 {
+        let values = values_despite(&format!("state/{number}"), |_, item| {
+            matches!(
+                item,
+                Transit::Input(Input::Answer {
+                    answer: RingReply::Stored(..),
+                    ..
+                })
+            )
+        });
+        // If the publisher's shard owns the topic, nothing is held back, and the replay comes last.
+        assert!(
+            values == ["1", "2"] || values == ["1", "2", "2"],
+            "state/{number}: {values:?}"
+        );
+    }
 }
 
 #[test]

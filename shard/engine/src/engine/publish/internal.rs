@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use shard_table::Slab;
 use store_model::{DelayedKey, Operation};
-use wire_message::{Message, ShardId};
+use wire_message::{Instant, Message, PublisherId, ShardId};
 
 use self::group_routes::GroupRoutes;
 use super::api::ApiRequests;
@@ -111,6 +111,16 @@ impl InternalPublishes {
     /// Whether no publish waits.
     pub(crate) fn is_empty(&self) -> bool {
         self.items.is_empty()
+    }
+
+    /// The publisher and arrival time of each retained message that waits, except in an outbox, which can wait for other nodes.
+    pub(crate) fn unrouted_retained(&self) -> impl Iterator<Item = (PublisherId, Instant)> {
+        let items = self.items.iter().map(|(_, it)| it);
+        items
+            .filter(|it| {
+                it.message.retain() && it.scope == Scope::All && it.outbox_record.is_none()
+            })
+            .map(|it| (it.message.publisher(), it.message.received_at()))
     }
 
     /// Queues a publish to all subscribers. `after` is written once the deliveries are durable.

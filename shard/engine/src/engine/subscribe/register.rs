@@ -266,6 +266,8 @@ impl Engine {
             Some((key, _)) => self.clients.resume(key, Wait::Subscribed, out),
             None => {}
         }
+        // A replay must not overtake the broadcasts that have begun since the SUBSCRIBE.
+        self.broadcast_handler().catch_up(progress.session, out);
         self.pump(progress.session, now, out);
     }
 

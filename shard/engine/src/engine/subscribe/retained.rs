@@ -365,6 +365,7 @@ impl Engine {
         for _ in 0..PUMP_MESSAGES_MAX {
             match self.replay_handler().step(key, now, out) {
                 None => return self.clients.watch_window(key),
+                Some(ReplayStep::Barrier) => _ = self.begin_retained_barrier(key, now, out),
                 Some(ReplayStep::Continue) => {}
                 Some(ReplayStep::Fetch(query)) => {
                     let (here, chunk) = (self.info.shard, self.chunk_for_replay(query, now, out));

@@ -1,8 +1,8 @@
 //! Replaying retained messages to a new subscription, as fast as its client takes them.
 //!
 //! A replay requests a chunk, sends it as the client's window and rate allow, and then requests the next. Live publishes
-//! overtake it: a message still in the replay is dropped when a newer one on its topic is delivered, so that a client never
-//! ends with an outdated value.
+//! overtake it: a message still in the replay is dropped when a newer one on its topic is delivered, and each chunk
+//! waits at a [barrier](super::retained_barrier) for the live copies of older ones. So a client's value never goes back in time.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use shard_session::Delivery;
 use shard_topics::{Subscription, SubscriptionId, TopicKey};
 use wire_message::{Instant, Message, Qos, ShardId, ShardSet, TopicFilter, TopicRef};
 
-use crate::clients::{BACKOFF_MAX, BACKOFF_MIN, Clients, RetainedReplay, is_session_state};
+use crate::clients::{BACKOFF_MIN, Clients, RetainedReplay, is_session_state};
 use crate::engine::events::text_as_indexed;
 use crate::interface::{Outputs, RetainedChunk, RetainedQuery, RingMessage};
 use crate::key::SessionKey;
@@ -21,6 +21,8 @@ use crate::settings::ShardInfo;
 
 /// What the engine must do after one step of a replay.
 pub(super) enum ReplayStep {
+    /// Ask the shards whether they have routed what precedes the chunk.
+    Barrier,
     /// Take another step.
     Continue,
     /// Fetch a chunk from this shard's retained messages.
@@ -47,7 +49,7 @@ impl ReplayHandler<'_> {
         subscription: Subscription,
     ) {
         let owners = if filter.as_ref().is_wildcard() {
-            (0..=u8::MAX).take(self.info.shards).map(ShardId).collect()
+            self.all_shards()
         } else {
             let topic =
                 TopicRef::new(filter.as_str()).expect("a filter without wildcards is a topic");
@@ -67,6 +69,8 @@ impl ReplayHandler<'_> {
             cursor: None,
             chunk: VecDeque::new(),
             is_fetching: false,
+            unpassed: ShardSet::EMPTY,
+            barriers: 0,
             backoff: None,
             superseded: BTreeSet::new(),
             is_ahead: self.info.versions.is_in_cluster(),
@@ -107,7 +111,7 @@ impl ReplayHandler<'_> {
         };
         if replay.is_finished() {
             self.end_replay(key);
-        } else if replay.is_fetching {
+        } else if replay.awaits_answer() {
             return None;
         } else if let Some((until, _)) = replay.backoff.filter(|(until, _)| now < *until) {
             self.clients.arm_session(key, until);
@@ -125,6 +129,8 @@ impl ReplayHandler<'_> {
             let id = self.rings.register(Request::Retained(key));
             let request = RingMessage::RetainedQuery(id, Box::new(query));
             self.rings.push(owner, request, out);
+        } else if !replay.unpassed.is_empty() {
+            return Some(ReplayStep::Barrier);
         } else if !self.replay_one(key, now, out) {
             return None;
         }
@@ -140,8 +146,16 @@ impl ReplayHandler<'_> {
         now: Instant,
     ) {
         self.add_chunk(key, from, chunk, now);
-        // Finish an empty replay even if the client has disconnected.
-        if self.front_replay(key).is_some_and(|it| it.is_finished()) {
+        self.end_if_finished(key);
+    }
+
+    /// Finishes an empty replay, even if the client has disconnected.
+    pub(super) fn end_if_finished(&mut self, key: SessionKey) {
+        if self
+            .clients
+            .front_replay(key)
+            .is_some_and(|it| it.is_finished())
+        {
             self.end_replay(key);
         }
     }
@@ -153,15 +167,13 @@ impl ReplayHandler<'_> {
         chunk: Option<RetainedChunk>,
         now: Instant,
     ) {
-        let Some(replay) = self.front_replay(key) else {
+        let shards = self.all_shards();
+        let Some(replay) = self.clients.front_replay(key) else {
             return;
         };
         replay.is_fetching = false;
-        let before = replay.backoff.take();
         let Some(RetainedChunk { messages, after }) = chunk else {
-            let backoff = before.map_or(BACKOFF_MIN, |(_, backoff)| BACKOFF_MAX.min(2 * backoff));
-            replay.backoff = Some((now + backoff, backoff));
-            return;
+            return replay.back_off(now);
         };
         if !replay.owners.contains(from) {
             // The subscription ended while the answer was pending.
@@ -170,7 +182,7 @@ impl ReplayHandler<'_> {
         if after.is_none() {
             replay.owners.remove(from);
         }
-        replay.cursor = after;
+        (replay.cursor, replay.unpassed) = (after, shards);
         let fresh =
             |message: &Arc<Message>| !replay.superseded.contains(&message.topic().to_owned());
         replay.chunk.extend(messages.into_iter().filter(fresh));
@@ -199,7 +211,7 @@ impl ReplayHandler<'_> {
         }) {
             return false;
         }
-        let Some(replay) = self.front_replay(key) else {
+        let Some(replay) = self.clients.front_replay(key) else {
             return false;
         };
         let granted = replay.subscription.qos;
@@ -224,7 +236,7 @@ impl ReplayHandler<'_> {
         {
             return false;
         }
-        if let Some(replay) = self.front_replay(key) {
+        if let Some(replay) = self.clients.front_replay(key) {
             replay.chunk.pop_front();
         }
         if !is_wanted {
@@ -238,8 +250,7 @@ impl ReplayHandler<'_> {
         true
     }
 
-    fn front_replay(&mut self, key: SessionKey) -> Option<&mut RetainedReplay> {
-        let session = self.clients.sessions.get_mut(key)?;
-        session.replays_mut()?.queue.front_mut()
+    fn all_shards(&self) -> ShardSet {
+        (0..=u8::MAX).take(self.info.shards).map(ShardId).collect()
     }
 }

@@ -82,6 +82,8 @@ struct Connection {
     /// The topics of the aliases that it has set, from alias 1 on.
     aliases: [String; 2],
     unsent_acks: VecDeque<(AckKind, PacketId)>,
+    /// Whether retained messages of its last SUBSCRIBE may still wait for its acknowledgements.
+    is_replaying: bool,
 }
 
 /// One run: a pair of brokers and their clients.
@@ -179,6 +181,7 @@ impl Workload {
                 let ack = ack_for(&packet.expect("the broker sends valid packets"));
                 connection.unsent_acks.extend(ack);
             }
+            connection.is_replaying &= !connection.unsent_acks.is_empty();
         }
         self.pair.assert_equal_metrics();
     }
@@ -205,6 +208,7 @@ impl Workload {
             version: connect.version,
             aliases: Default::default(),
             unsent_acks: VecDeque::new(),
+            is_replaying: false,
         }
     }
 
@@ -234,6 +238,7 @@ impl Workload {
             ]);
             identifier = self.rng.pick(&[None, None, Some(1), Some(300)]);
         }
+        self.connections[index].is_replaying = self.probabilities[Feature::Retain as usize] > 0;
         let requests = [request];
         let mut subscribe = subscribe_packet(u16::MAX, &requests);
         subscribe.properties.subscription_id = identifier;
@@ -246,7 +251,7 @@ impl Workload {
         let Connection {
             client, version, ..
         } = self.connections[index];
-        let mut bytes = Vec::new();
+        let (mut bytes, mut pauses) = (Vec::new(), Vec::new());
         for _ in 0..self.rng.between(1, 4) {
             match self.rng.below(20) {
                 0 if self.uses(Feature::InvalidPackets) => bytes.extend(self.rng.pick(&INVALID)),
@@ -259,18 +264,29 @@ impl Workload {
                     for (kind, id) in acks.drain(..count) {
                         encode_ack(kind, id, ReasonCode::Success, version, &mut bytes);
                     }
+                    // A replay that these resume asks other shards, and has no order relative to the rest of the same read.
+                    if self.connections[index].is_replaying && self.pair.fast.engines.len() > 1 {
+                        pauses.push(bytes.len());
+                    }
                 }
                 _ => self.encode_publishes(index, &mut bytes),
             }
         }
-        let mut rest = &bytes[..];
-        while !rest.is_empty() && self.uses(Feature::SplitReads) {
-            let read;
-            (read, rest) = rest.split_at(1 + self.rng.below(rest.len()));
-            self.pair.apply(|broker| broker.send_bytes(client, read));
+        let send = |pair: &mut Pair, mut from: usize, to: usize| {
+            let within = from + 1..to;
+            for end in pauses.iter().filter(|it| within.contains(it)).chain([&to]) {
+                pair.apply(|broker| broker.send_bytes(client, &bytes[from..*end]));
+                from = *end;
+            }
+        };
+        let mut sent = 0;
+        while sent < bytes.len() && self.uses(Feature::SplitReads) {
+            let end = sent + 1 + self.rng.below(bytes.len() - sent);
+            send(&mut self.pair, sent, end);
             self.compare();
+            sent = end;
         }
-        self.pair.apply(|broker| broker.send_bytes(client, rest));
+        send(&mut self.pair, sent, bytes.len());
     }
 
     /// Appends publishes that mostly share their topic, flags and properties, so that the fast path can batch them.

@@ -62,6 +62,8 @@ impl RingMessage {
             | Self::NodeReconnected(_)
             | Self::Presence(_)
             | Self::Publishes(_)
+            | Self::RetainedBarrier(_)
+            | Self::RetainedBarrierPassed(..)
             | Self::RetainedQuery(..)
             | Self::RetainedStore(..)
             | Self::RouteQuery(..)
