@@ -279,14 +279,14 @@ impl Workload {
                 from = *end;
             }
         };
-        let mut sent = 0;
-        while sent < bytes.len() && self.uses(Feature::SplitReads) {
-            let end = sent + 1 + self.rng.below(bytes.len() - sent);
-            send(&mut self.pair, sent, end);
+        let mut start = 0;
+        while start < bytes.len() && self.uses(Feature::SplitReads) {
+            let end = start + 1 + self.rng.below(bytes.len() - start);
+            send(&mut self.pair, start, end);
             self.compare();
-            sent = end;
+            start = end;
         }
-        send(&mut self.pair, sent, bytes.len());
+        send(&mut self.pair, start, bytes.len());
     }
 
     /// Appends publishes that mostly share their topic, flags and properties, so that the fast path can batch them.
