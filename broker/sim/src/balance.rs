@@ -2,10 +2,11 @@
 //!
 //! Each topic has one holder: a stored session, a shared subscription, a queue or a stream. Clients count what is acknowledged and
 //! delivered, the records on the disk are what is stored, and only the discards come from the engines. The node is idle between steps.
+//! A reason may count only as many messages as the clients have exposed to it.
 
 mod broker;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,6 @@ use wire_mqtt::{Connect, Version};
 
 pub use self::broker::BalanceDefect;
 use self::broker::Broker;
-use crate::property::check_reasons;
 use crate::violation::{Violation, catch_panic, ensure};
 
 const STEPS: usize = 60;
@@ -36,7 +36,12 @@ const PAUSE: Duration = Duration::from_secs(3);
 struct Scenario {
     broker: Broker,
     rng: Rng,
-    allowed: Vec<Discard>,
+    /// The reasons that the settings allow for any message.
+    limits: Vec<Discard>,
+    /// By reason: the acknowledged messages that it can apply to.
+    exposed: BTreeMap<Discard, u64>,
+    /// By topic: the acknowledged messages since its session last ended.
+    queued: BTreeMap<&'static str, u64>,
     published: u64,
     acknowledged: u64,
     delivered: BTreeSet<u64>,
@@ -54,7 +59,12 @@ pub fn run_balance(seed: u64, defect: Option<BalanceDefect>) -> Result<Discards,
             let step = scenario.step();
             scenario.broker.advance(PAUSE);
             let (discards, stored) = (scenario.broker.discards(), scenario.broker.stored());
-            check_reasons(&discards, &scenario.allowed)?;
+            for (reason, count, _) in discards.iter() {
+                let exposed = scenario.exposed.get(&reason).copied().unwrap_or(0);
+                ensure(count <= exposed, "balance", || {
+                    format!("the scenario does not allow {count} of {reason:?}, only {exposed}")
+                })?;
+            }
             let (acknowledged, delivered) =
                 (scenario.acknowledged, scenario.delivered.len() as u64);
             let discarded: u64 = discards.iter().map(|(_, count, _)| count).sum();
@@ -76,14 +86,7 @@ pub fn run_balance(seed: u64, defect: Option<BalanceDefect>) -> Result<Discards,
 impl Scenario {
     fn new(seed: u64, defect: Option<BalanceDefect>) -> Self {
         let (mut rng, mut settings) = (Rng::new(seed), Settings::default());
-        let mut allowed = vec![
-            Discard::Expired,
-            Discard::SessionEnded,
-            Discard::SessionExpired,
-            Discard::StreamRetention,
-            Discard::Superseded,
-            Discard::TooLarge,
-        ];
+        let mut limits = Vec::new();
         let [mut jobs, mut log, mut last] = ["jobs", "log", "last"].map(stream);
         (jobs.queue, log.messages_max, last.is_last_value) =
             (Some(QueueDefinition::default()), 5, true);
@@ -93,11 +96,11 @@ impl Scenario {
                 (settings.mqtt.queue.messages_max, jobs.messages_max) = (6, 6);
                 settings.mqtt.queue.overflow =
                     rng.pick(&[Overflow::DropNewest, Overflow::DropOldest]);
-                allowed.extend([Discard::SessionQueueFull, Discard::QueueLimit]);
+                limits.extend([Discard::SessionQueueFull, Discard::QueueLimit]);
             }
             _ => {
                 (settings.waiting_bytes_max, jobs.age_max) = (4000, 4 * PAUSE);
-                allowed.extend([Discard::DiskBudget, Discard::QueueRetention]);
+                limits.extend([Discard::DiskBudget, Discard::QueueRetention]);
             }
         }
         settings.streams = Arc::new([jobs, log, last]);
@@ -108,7 +111,9 @@ impl Scenario {
         Self {
             broker,
             rng,
-            allowed,
+            limits,
+            exposed: BTreeMap::new(),
+            queued: BTreeMap::new(),
             published: 0,
             acknowledged: 0,
             delivered: BTreeSet::new(),
@@ -132,9 +137,11 @@ impl Scenario {
             }
             2 => {
                 connect.clean_start = true;
+                self.expose_queue(filter, Discard::SessionEnded);
                 "starts clean"
             }
             3 => {
+                self.expose_queue(filter, Discard::SessionExpired);
                 let mut brief = stored(client);
                 brief.properties.session_expiry_interval_s = Some(1);
                 self.broker.consume(&brief, filter, 0);
@@ -154,6 +161,11 @@ impl Scenario {
         format!("{client} {what}")
     }
 
+    /// A session with this filter is about to end. The messages of a group stay with its other member.
+    fn expose_queue(&mut self, filter: &str, reason: Discard) {
+        *self.exposed.entry(reason).or_default() += self.queued.remove(filter).unwrap_or(0);
+    }
+
     fn publish(&mut self) -> String {
         let topic = self.rng.pick(&TOPICS);
         for _ in 0..=self.rng.below(12) {
@@ -161,7 +173,21 @@ impl Scenario {
             let mut payload = self.published.to_be_bytes().to_vec();
             payload.resize(self.rng.pick(&[8, 8, 300]), 0);
             let expiry_s = self.rng.chance(150).then_some(1);
-            self.acknowledged += u64::from(self.broker.publish(topic, &payload, expiry_s));
+            if !self.broker.publish(topic, &payload, expiry_s) {
+                continue;
+            }
+            self.acknowledged += 1;
+            *self.queued.entry(topic).or_default() += 1;
+            let own = [
+                (Discard::Expired, expiry_s.is_some()),
+                (Discard::StreamRetention, topic == "log"),
+                (Discard::Superseded, topic == "last"),
+                (Discard::TooLarge, payload.len() > 8),
+            ];
+            let own = own.iter().filter(|it| it.1).map(|it| &it.0);
+            for reason in own.chain(&self.limits) {
+                *self.exposed.entry(*reason).or_default() += 1;
+            }
         }
         format!("messages to {topic}")
     }

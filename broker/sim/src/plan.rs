@@ -9,6 +9,7 @@ use shard_session::{Overflow, QueueLimits, Rate};
 use shard_topics::Strategy;
 use store_memory::{FaultPlan, Rng};
 use store_model::limits::{RECENT_BODIES_MAX, REQUESTS_MAX};
+use wire_message::Qos;
 
 use crate::defect::Defect;
 
@@ -187,6 +188,14 @@ impl Plan {
     pub(crate) fn has_small_queues(&self) -> bool {
         self.settings.mqtt.queue.messages_max < 100_000
             || self.settings.waiting_bytes_max < Settings::default().waiting_bytes_max
+    }
+
+    /// Whether the settings allow dropping a delivery of this QoS to a connected client.
+    pub(crate) fn may_drop(&self, qos: Qos) -> bool {
+        // A backlog on disk takes QoS 0 only if that is stored, and one in memory has no backpressure for it.
+        let is_unstored = self.store.is_some() && !self.settings.mqtt.queue.store_qos0;
+        self.has_small_queues()
+            || qos == Qos::AtMostOnce && (is_unstored || self.has_slow_consumers())
     }
 
     /// Whether packets may take longer than a short keep alive.

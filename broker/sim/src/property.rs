@@ -1,5 +1,8 @@
 //! The properties of every run, one per file.
 //!
+//! Only the settings, the injected faults and what clients saw can excuse anything. Where they excuse a loss, the broker must also
+//! have counted it.
+//!
 //! These are checked inline instead: `bounds`, `contract`, `expired`, `leaks`, `liveness`,
 //! `isolation`, `takeover` and `well_formed`.
 
@@ -41,11 +44,11 @@ pub(crate) fn check(
     context: &SimContext,
     counters: &Counters,
 ) -> Result<u64, Violation> {
-    delivered::check(history, counters)?;
-    let (required, missed) = acknowledged::check(history)?;
+    delivered::check(history, &context.plan, counters)?;
+    let (required, missed) = acknowledged::check(history, &context.plan)?;
     duplicates::check(history)?;
     let full = context.storage.as_ref().map_or(0, Storage::full);
-    ordered::check(history, context.stats.disk_full + full > 0)?;
+    ordered::check(history, &context.plan, context.stats.disk_full + full > 0)?;
     unsolicited::check(history)?;
     wills::check(history, context, counters)?;
     entries::check(history, context)?;

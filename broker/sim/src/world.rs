@@ -122,12 +122,14 @@ impl World {
             // A queue may overshoot while the entries to evict are read from disk.
             most += CHUNK_ENTRIES_MAX as u64;
         }
+        let clients = (self.clients.len() + self.faulty_clients.len()) as u64;
         for (_, gauges) in self.reports()? {
             let Gauges {
                 queued_messages,
                 sessions,
                 ..
             } = gauges;
+            let sessions = sessions.min(clients);
             ensure(queued_messages <= sessions * most, "bounds", || {
                 format!("{queued_messages} messages in {sessions} queues of {most}")
             })?;

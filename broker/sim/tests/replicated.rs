@@ -145,10 +145,12 @@ fn a_node_that_loses_large_packets_is_excluded_instead_of_its_peer() {
     }
 }
 
-/// In this seed, a device returns to its former leader through a node with an old map, before the proxy's report arrives there.
+/// In this seed, a device returns to its former leader through a node with an old map, while a lossy path holds back the proxy's report.
 #[test]
 fn a_connect_can_overtake_the_report_that_defers_a_will() {
-    assert_eq!(run_permanent_fault(115_503_478, false).violation, None);
+    let run = run_permanent_fault(115_503_478, false);
+    assert_eq!(run.violation, None);
+    assert!(run.stats.overtaken_reports > 0);
 }
 
 /// In these seeds, a node is failed and readmitted without ever getting a map that says so.

@@ -200,9 +200,11 @@ impl Client {
             self.session_state.outbound.remove(&packet_id);
             return Ok(());
         }
-        // No other refusal is allowed. Having no matching subscribers is not an error.
+        // No other refusal is allowed, except of a repeated PUBREL. Having no matching subscribers is not an error.
+        let id = self.session_state.outbound.get(&packet_id);
+        let is_repeated = id.is_some_and(|id| context.history.message(*id).transmissions.len() > 1);
         ensure(
-            !reason.is_error() || reason == ReasonCode::PacketIdentifierNotFound,
+            !reason.is_error() || is_repeated && reason == ReasonCode::PacketIdentifierNotFound,
             "acknowledged",
             || format!("{}: {packet_id:?} was refused: {reason:?}", self.id),
         )?;

@@ -38,7 +38,15 @@ impl Client {
                 self.handle_suback(packet_id, &codes, context)
             }
             OwnedEvent::Unsubscribed(packet_id) => self.handle_unsuback(packet_id, context),
-            OwnedEvent::Pong | OwnedEvent::Repeated => Ok(()),
+            OwnedEvent::Pong => Ok(()),
+            OwnedEvent::Repeated => {
+                let link = self.link().expect("a packet implies a connection");
+                ensure(
+                    context.history.connection(link).is_resumed,
+                    "well_formed",
+                    || format!("{} got a stray PUBREL in a new session", self.id),
+                )
+            }
             OwnedEvent::Unexpected(text) => Err(Violation::new(
                 "well_formed",
                 format!("{} got {text}", self.id),

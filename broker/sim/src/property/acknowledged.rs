@@ -8,12 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use wire_message::Qos;
 
 use crate::history::{ClientNumber, History, PublishId, Published, Session};
+use crate::plan::Plan;
 use crate::violation::{Violation, ensure};
 
-/// Checks that no client misses more messages than the engines report as dropped for it.
+/// Checks that messages are missing only in a run with small queues, and that each is then reported as dropped for its client.
 ///
 /// Returns the number of required deliveries, and of those that are missing.
-pub(super) fn check(history: &History) -> Result<(u64, u64), Violation> {
+pub(super) fn check(history: &History, plan: &Plan) -> Result<(u64, u64), Violation> {
     let (mut missed, mut required) = (BTreeMap::<ClientNumber, Vec<_>>::new(), 0);
     for session in history
         .sessions
@@ -36,6 +37,11 @@ pub(super) fn check(history: &History) -> Result<(u64, u64), Violation> {
             }
         }
     }
+    ensure(
+        missed.is_empty() || plan.has_small_queues(),
+        "acknowledged",
+        || format!("missing {missed:?}"),
+    )?;
     let (drops, unattributed) = (&history.drops, history.drops_unattributed);
     let unexplained = missed.iter().map(|(client, missed)| {
         let dropped = drops.get(client).copied().unwrap_or(0);

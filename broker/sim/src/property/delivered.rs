@@ -10,10 +10,11 @@ use shard_engine::Counters;
 
 use super::acknowledged::required_qos;
 use crate::history::{History, PublishId, SessionId};
+use crate::plan::Plan;
 use crate::violation::{Checked, ensure};
 
-/// Checks the property; messages dropped for a full queue are counted by the engines.
-pub(super) fn check(history: &History, counters: &Counters) -> Checked {
+/// Checks the property. What the settings allow to be dropped must be counted.
+pub(super) fn check(history: &History, plan: &Plan, counters: &Counters) -> Checked {
     let mut missed = Vec::new();
     for (number, session) in history.sessions.iter().enumerate() {
         let connected = history.connections.iter().find(|connection| {
@@ -30,12 +31,16 @@ pub(super) fn check(history: &History, counters: &Counters) -> Checked {
         for (number, message) in history.published.iter().enumerate() {
             let id = PublishId(number);
             let is_later = message.first_sent().is_some_and(|sent| sent > connected);
-            if is_later && required_qos(session, message).is_some() && !arrived.contains(&id) {
+            if let Some(qos) = required_qos(session, message).filter(|_| is_later)
+                && !arrived.contains(&id)
+            {
+                ensure(plan.may_drop(qos), "delivered", || {
+                    format!("{:?} misses {id:?}: {message:?}", session.client)
+                })?;
                 missed.push((session.client, id, message.topic.clone()));
             }
         }
     }
-    // QoS 0 messages may be dropped while a session is loading from disk.
     let dropped = super::dropped_full(counters) + counters.delivery_dropped_qos0_msg;
     ensure(missed.len() as u64 <= dropped, "delivered", || {
         format!("{dropped} dropped, but missing {missed:?}")

@@ -8,19 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wire_message::Qos;
 
-use crate::history::{ClientNumber, History, PublishId, Published};
+use crate::history::{ClientNumber, Delivery, History, PublishId, Published};
+use crate::plan::Plan;
 use crate::violation::{Checked, ensure};
 
 type Stream<'a> = (ClientNumber, &'a str, Qos, Qos);
 
 /// Checks the property for every session. `was_full` is whether the disk has ever been full.
-pub(super) fn check(history: &History, was_full: bool) -> Checked {
+pub(super) fn check(history: &History, plan: &Plan, was_full: bool) -> Checked {
     for session in &history.sessions {
         let is_shared = session.subscriptions.iter().any(|one| one.group.is_some());
-        let mut last = BTreeMap::<Stream<'_>, PublishId>::new();
+        let mut last = BTreeMap::<Stream<'_>, (PublishId, &Delivery)>::new();
         let mut seen = BTreeSet::new();
-        let drops = history.drops.get(&session.client).copied().unwrap_or(0);
-        let has_dropped = drops + history.drops_unattributed > 0;
         for delivery in session
             .deliveries
             .iter()
@@ -37,12 +36,14 @@ pub(super) fn check(history: &History, was_full: bool) -> Checked {
                 message.qos,
                 delivery.qos,
             );
-            let before = last.insert(stream, id);
+            let before = last.insert(stream, (id, delivery));
             // The first transmission of a resent message may have matched no subscription.
             let is_repeated =
                 message.copies() > 1 || was_full && may_follow_refusal(history, message);
             // A crash can undo a drop from this queue.
-            let is_restored = has_dropped && history.restarts_since(message.first_sent()) > 0;
+            let is_restored = plan.has_small_queues()
+                && before.is_some_and(|(_, before)| history.has_crashed(before, delivery));
+            let before = before.map(|(id, _)| id);
             ensure(
                 is_repeated || is_restored || before.is_none_or(|before| before < id),
                 "ordered",

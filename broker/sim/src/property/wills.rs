@@ -54,9 +54,10 @@ pub(super) fn check(history: &History, context: &SimContext, counters: &Counters
             .connected
             .is_some_and(|(connected, _)| granted < connected);
         let due = is_seen && is_due(history, link, connection, delay_s);
-        let dropped_qos0 = counters.delivery_dropped_qos0_msg > 0;
-        let may_miss = super::dropped_full(counters) > 0
-            || (history.message(will).qos == Qos::AtMostOnce && dropped_qos0);
+        let qos = history.message(will).qos;
+        let is_counted = super::dropped_full(counters) > 0
+            || (qos == Qos::AtMostOnce && counters.delivery_dropped_qos0_msg > 0);
+        let may_miss = context.plan.may_drop(qos) && is_counted;
         ensure(count > 0 || !due || may_miss, "wills", || {
             format!("the will of {link:?} did not come: {connection:?}")
         })?;

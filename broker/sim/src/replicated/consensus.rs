@@ -10,10 +10,11 @@ use shard_replication::{
 use wire_message::Instant;
 
 use super::context::{
-    Context, FAILOVER_TIMEOUT, PARTITIONS, REPLICAS, VOTERS_MAX, label, machine_index,
+    AFTERMATH, Context, FAILOVER_TIMEOUT, PARTITIONS, REPLICAS, VOTERS_MAX, label, machine_index,
 };
 use super::moves::{random_move, random_suspension};
 use super::network::{Network, Process};
+use crate::violation::{Checked, Violation, ensure};
 
 pub(super) struct Consensus {
     /// Every version, in order.
@@ -196,7 +197,11 @@ impl Consensus {
     }
 
     /// Applies the commands that are due. Returns a newly appointed leader, if any.
-    pub(super) fn commit(&mut self, network: &Network, context: &mut Context) -> Option<NodeId> {
+    pub(super) fn commit(
+        &mut self,
+        network: &Network,
+        context: &mut Context,
+    ) -> Result<Option<NodeId>, Violation> {
         let (now, mut appointed) = (context.now, None);
         while let Some(index) = self.proposals.iter().position(|(at, _)| *at <= now) {
             let (_, command) = self.proposals.remove(index);
@@ -207,6 +212,7 @@ impl Consensus {
                 continue;
             }
             log_map(&map, Some(self.map().as_ref()), context);
+            check_failures(&map, self.map(), context)?;
             for leader in map.partitions().filter_map(|(_, it)| it.leader) {
                 if leader.epoch == map.version().as_epoch() {
                     context.stats.failovers += u64::from(!is_move && !is_suspension);
@@ -220,8 +226,20 @@ impl Consensus {
             }
             self.maps.push(Arc::new(map));
         }
-        appointed
+        Ok(appointed)
     }
+}
+
+/// Checks that an injected fault explains each node that a map marks as failed. Other properties promise less for such a node.
+fn check_failures(map: &PartitionMap, previous: &PartitionMap, context: &Context) -> Checked {
+    let live = previous.live_nodes().map(|it| it.member);
+    live.filter(|it| !map.is_live(*it)).try_for_each(|member| {
+        let until = context.disturbed_until.get(&machine_index(member.node));
+        let is_explained = until.is_some_and(|it| context.now.since(*it) <= AFTERMATH);
+        ensure(is_explained, "exclusion", || {
+            format!("n{} was failed without a fault", label(member.node))
+        })
+    })
 }
 
 fn log_map(map: &PartitionMap, previous: Option<&PartitionMap>, context: &mut Context) {

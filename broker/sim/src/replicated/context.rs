@@ -2,6 +2,7 @@
 
 use core::fmt::Arguments;
 use core::time::Duration;
+use std::collections::BTreeMap;
 
 use cluster_link::NodeId;
 use shard_engine::CommitSettings;
@@ -23,6 +24,13 @@ pub(super) const VOTERS_MAX: usize = 5;
 
 /// The largest difference between two wall clocks.
 pub(super) const CLOCK_SKEW_MS: u32 = 100;
+
+/// How long the cluster may react to a fault that has ended. Stalled commits take three failover timeouts to detect, and the
+/// simulator delays commands and maps by up to two.
+pub(super) const AFTERMATH: Duration = FAILOVER_TIMEOUT.saturating_mul(5);
+
+/// Later than the end of any run.
+pub(super) const NEVER: Instant = Instant::from_secs(1_000_000);
 
 /// Coverage counters for the events that the properties depend on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,6 +57,8 @@ pub struct ReplicatedStats {
     pub withdrawn_wills: u64,
     /// Wills of devices that returned within the grace period.
     pub dropped_wills: u64,
+    /// Devices that returned while an injected loss held back the report that defers their will.
+    pub overtaken_reports: u64,
     /// Wills that were due after the grace period.
     pub deferred_wills: u64,
     /// Wills of clean sessions that were due because of their node.
@@ -126,6 +136,8 @@ pub(super) struct Context {
     pub(super) permanent: Option<PermanentFault>,
     /// The machines that it hits.
     pub(super) faulty: Vec<usize>,
+    /// By machine: the end of the last injected fault that has hit it.
+    pub(super) disturbed_until: BTreeMap<usize, Instant>,
     pub(super) commit: CommitSettings,
     /// With zero, the ordinary clients have wills; otherwise the devices do.
     pub(super) will_grace_s: u32,
@@ -179,6 +191,7 @@ impl Context {
             has_faults: false,
             permanent: None,
             faulty: Vec::new(),
+            disturbed_until: BTreeMap::new(),
             commit: commit_settings(seed),
             will_grace_s: if seed.is_multiple_of(3) { 4 } else { 0 },
             qos_max: if seed.is_multiple_of(3) {
@@ -223,6 +236,12 @@ impl Context {
 
     pub(super) fn has_qos2(&self) -> bool {
         self.qos_max == Qos::ExactlyOnce
+    }
+
+    /// Records that an injected fault hits a machine.
+    pub(super) fn disturb(&mut self, machine: usize, until: Instant) {
+        let end = self.disturbed_until.entry(machine).or_insert(until);
+        *end = until.max(*end);
     }
 
     pub(super) fn injects(&self, defect: ReplicatedDefect) -> bool {

@@ -13,6 +13,7 @@ use wire_message::Instant;
 use self::client::{Device, Role};
 use self::oracle::WillOracle;
 use super::context::{Context, FAILOVER_TIMEOUT, PARTITIONS};
+use super::network::Network;
 use super::node::Node;
 use crate::violation::Checked;
 
@@ -55,6 +56,7 @@ impl Devices {
     pub(super) fn step(
         &mut self,
         nodes: &mut [Option<Node>],
+        network: &Network,
         map: &PartitionMap,
         context: &mut Context,
     ) -> Checked {
@@ -63,7 +65,7 @@ impl Devices {
         }
         self.clients
             .iter_mut()
-            .try_for_each(|it| it.step(nodes, map, &mut self.oracle, context))
+            .try_for_each(|it| it.step(nodes, network, map, &mut self.oracle, context))
     }
 
     /// Lets each device complete one last round trip.

@@ -7,6 +7,7 @@
 //! QoS 1 and 2 have one exception. A node that cannot rely on another's filters takes every message for one that
 //! must be stored, until its next status exchange; see [`can_rely_on`]. The exchange counts as
 //! complete when the node has adopted its map, and has then acknowledged a third client's delayed message.
+//! No client can see the adoption, so the engines are asked, but they must have adopted a map soon after it and the last fault.
 
 mod client;
 
@@ -14,11 +15,13 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cluster_link::link::Epoch;
+use shard_engine::Engine;
 use shard_replication::PartitionMap;
 use wire_message::{Instant, Qos};
 
 use self::client::{CleanClient, Job};
-use super::context::Context;
+use super::context::{AFTERMATH, Context, NEVER, label};
 use super::network::{LATE_MS, Network, Role};
 use super::node::Node;
 use crate::violation::{Checked, ensure};
@@ -42,6 +45,8 @@ pub(super) struct CleanTraffic {
     paths: BTreeMap<(usize, usize), Path>,
     messages: usize,
     is_stopped: bool,
+    /// The latest epoch, and when it began.
+    epoch: Option<(Epoch, Instant)>,
 }
 
 struct Path {
@@ -86,6 +91,7 @@ impl CleanTraffic {
         if !context.now.as_millis().is_multiple_of(TICK_MS) {
             return Ok(());
         }
+        self.check_adopted(nodes, map, context)?;
         let machines = self.publishers.len();
         for (to, node) in nodes.iter_mut().enumerate().take(machines) {
             self.publishers[to].poll(node.as_mut(), context)?;
@@ -122,6 +128,32 @@ impl CleanTraffic {
             }
         }
         Ok(())
+    }
+
+    /// Checks that only a new epoch or an injected fault keeps a healthy node from adopting the map.
+    fn check_adopted(
+        &mut self,
+        nodes: &[Option<Node>],
+        map: &PartitionMap,
+        context: &Context,
+    ) -> Checked {
+        self.epoch.take_if(|(epoch, _)| *epoch != map.epoch());
+        let (_, began) = *self.epoch.get_or_insert_with(|| (map.epoch(), context.now));
+        let ends = context.disturbed_until.values().filter(|it| **it != NEVER);
+        let calm_since = ends.copied().fold(began, Instant::max);
+        let is_slow = context.permanent.is_some() && !context.has_healthy_majority();
+        if is_slow || !map.suspended().is_empty() || context.now.since(calm_since) <= AFTERMATH {
+            return Ok(());
+        }
+        nodes.iter().flatten().try_for_each(|node| {
+            let member = node.process.member;
+            let is_healthy =
+                map.is_live(member) && !context.faulty.contains(&node.process.machine_index());
+            let has_adopted = node.machine.engines.iter().all(Engine::has_adopted_map);
+            ensure(has_adopted || !is_healthy, "liveness", || {
+                format!("n{} does not adopt its map", label(member.node))
+            })
+        })
     }
 
     fn publish(&mut self, node: &mut Node, is_failover: bool, context: &mut Context) {

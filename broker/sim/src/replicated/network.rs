@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use shard_replication::{Endpoint, Member};
 use wire_message::{Instant, ShardId};
 
-use super::context::{Context, FAILOVER_TIMEOUT, machine_index};
+use super::context::{Context, FAILOVER_TIMEOUT, NEVER, machine_index};
 
 /// The longest delay of a segment, unless a fault hits its connection.
 pub(super) const LATE_MS: u32 = 300;
@@ -99,6 +99,8 @@ pub(super) struct Network {
     pub(super) loss: Option<(usize, Loss)>,
     /// Since when a socket's segments have not arrived, by its ID and sending machine.
     hung: BTreeMap<(u64, usize), Instant>,
+    /// Until when the loss holds back a socket's segments, by its sending machine and ID.
+    withheld: BTreeMap<(usize, u64), Instant>,
     /// When each broken pair of machines heals.
     cuts: BTreeMap<(usize, usize), Instant>,
     in_transit: BTreeMap<Instant, Vec<Arrival>>,
@@ -152,9 +154,12 @@ impl Network {
         match (self.loss.filter(|(it, _)| ends.contains(it)), &segment) {
             (Some((_, Loss::Random)), _) if context.rng.chance(100) => {
                 socket.busy_until = socket.busy_until.max(context.after(70, 140));
+                self.withheld
+                    .insert((ends[0], socket.id), socket.busy_until);
             }
             (Some((_, Loss::LargePackets)), Segment::Data(bytes)) if bytes.len() > MTU => {
                 self.hung.entry((socket.id, ends[0])).or_insert(context.now);
+                self.withheld.insert((ends[0], socket.id), NEVER);
             }
             _ => {}
         }
@@ -162,8 +167,18 @@ impl Network {
             return;
         }
         socket.busy_until = socket.busy_until.max(context.arrival(4, LATE_MS));
+        if self.hung.contains_key(&(socket.id, ends[0])) {
+            self.withheld
+                .insert((ends[0], socket.id), socket.busy_until);
+        }
         let due = self.in_transit.entry(socket.busy_until).or_default();
         due.push((socket.other_end(), segment));
+    }
+
+    /// Whether the injected loss holds back a segment that a machine has sent.
+    pub(super) fn withholds(&self, machine: usize, now: Instant) -> bool {
+        let mut sockets = self.withheld.range((machine, 0)..(machine + 1, 0));
+        sockets.any(|(_, until)| now < *until)
     }
 
     /// Whether `TCP_USER_TIMEOUT` ends a hung connection. It equals the default failover timeout.

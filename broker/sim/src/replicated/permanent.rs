@@ -5,13 +5,10 @@ use core::time::Duration;
 use shard_replication::PartitionMap;
 use wire_message::Instant;
 
-use super::context::{Context, label};
+use super::context::{Context, NEVER, label};
 use super::network::Loss;
 use super::world::World;
 use crate::violation::{Checked, ensure};
-
-/// Later than the end of any run.
-const NEVER: Instant = Instant::from_secs(1_000_000);
 
 /// Longer than any session's expiry interval.
 const CLOCK_ERROR_MS: i64 = 3 * 3_600_000;
@@ -68,6 +65,13 @@ impl World {
         let names: Vec<_> = faulty.iter().map(|it| it + 1).collect();
         self.context
             .log(format_args!("fault {fault:?} on machines {names:?}"));
+        for machine in &faulty {
+            self.context.disturb(*machine, NEVER);
+        }
+        if let PermanentFault::LossyPaths(_) = fault {
+            (self.context.cores..self.context.machines)
+                .for_each(|it| self.context.disturb(it, NEVER));
+        }
         let target = faulty.first().copied().unwrap_or(0);
         let node = self.nodes[target].as_mut().expect("no fault came before");
         match fault {

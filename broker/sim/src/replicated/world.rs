@@ -275,14 +275,18 @@ impl World {
                 self.consensus.tick(&self.network, &mut self.context);
                 self.may_lose_disk |= self.consensus.is_fully_replicated();
             }
-            if let Some(leader) = self.consensus.commit(&self.network, &mut self.context) {
+            if let Some(leader) = self.consensus.commit(&self.network, &mut self.context)? {
                 self.schedule.observe(Trigger::Appointment, leader);
             }
             self.run_nodes()?;
             self.run_clients()?;
             self.streams.step(&mut self.nodes, &mut self.context)?;
-            self.devices
-                .step(&mut self.nodes, self.consensus.map(), &mut self.context)?;
+            self.devices.step(
+                &mut self.nodes,
+                &self.network,
+                self.consensus.map(),
+                &mut self.context,
+            )?;
             self.roaming.step(&mut self.nodes, &mut self.context)?;
             self.commands
                 .step(&mut self.nodes, self.consensus.map(), &mut self.context)?;

@@ -14,7 +14,7 @@ use crate::replicated::context::{
     CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, label, machine_index,
 };
 use crate::replicated::machine::ConnectionId;
-use crate::replicated::network::{Loss, MTU};
+use crate::replicated::network::{Loss, MTU, Network};
 use crate::replicated::node::Node;
 use crate::replicated::permanent::PermanentFault;
 use crate::replicated::world::running;
@@ -73,14 +73,14 @@ pub(super) struct Device {
 struct DeferredWill {
     will: usize,
     due: Instant,
-    /// The leader of its proxied connection, if a lossy path can delay the proxy's report of why that has ended.
-    unaware_leader: Option<Leader>,
+    /// The machine that has proxied its connection to a faulty one, and must report there why that has ended.
+    proxy: Option<usize>,
 }
 
 struct Connection {
     node: Member,
     will: usize,
-    /// The leader at CONNACK.
+    /// The leader that the consensus had appointed at CONNACK.
     leader: Option<Leader>,
     /// No grace period can have begun before this time.
     alive_at: Instant,
@@ -164,6 +164,7 @@ impl Device {
     pub(super) fn step(
         &mut self,
         nodes: &mut [Option<Node>],
+        network: &Network,
         map: &PartitionMap,
         oracle: &mut WillOracle,
         context: &mut Context,
@@ -171,7 +172,7 @@ impl Device {
         let now = context.now;
         let Some(mut connection) = self.connection.take() else {
             if self.act_at.is_some_and(|at| now >= at) {
-                self.connect(nodes, oracle, context);
+                self.connect(nodes, network, oracle, context);
             }
             return Ok(());
         };
@@ -192,7 +193,7 @@ impl Device {
                 });
             result.map_err(|it| Violation::new("well_formed", format!("{}: {it}", self.id)))?;
             for event in events {
-                self.handle(event, &mut connection, node, oracle, context);
+                self.handle(event, &mut connection, map, oracle, context);
             }
         }
         if has_ended {
@@ -280,6 +281,7 @@ impl Device {
     fn connect(
         &mut self,
         nodes: &mut [Option<Node>],
+        network: &Network,
         oracle: &mut WillOracle,
         context: &mut Context,
     ) {
@@ -297,11 +299,10 @@ impl Device {
             return;
         };
         // A CONNECT that overtakes the proxy's report is an ordinary takeover, which publishes the will.
-        let leader = node
-            .map_of(self.partition())
-            .and_then(|it| self.leader_in(it));
+        let deferred = self.deferred.len();
         self.deferred
-            .retain(|it| leader.is_none() || it.unaware_leader != leader);
+            .retain(|it| !it.proxy.is_some_and(|it| network.withholds(it, now)));
+        context.stats.overtaken_reports += (deferred - self.deferred.len()) as u64;
         let mut connection = Connection {
             node: node.process.member,
             will: oracle.add(),
@@ -347,7 +348,7 @@ impl Device {
         &mut self,
         event: Incoming,
         connection: &mut Connection,
-        node: &Node,
+        map: &PartitionMap,
         oracle: &mut WillOracle,
         context: &mut Context,
     ) {
@@ -355,9 +356,7 @@ impl Device {
         context.log(format_args!("d{} {event:?}", self.number));
         match event {
             Incoming::Connected => {
-                connection.leader = node
-                    .map_of(self.partition())
-                    .and_then(|it| self.leader_in(it));
+                connection.leader = self.leader_in(map);
                 for deferred in self.deferred.drain(..).filter(|it| now < it.due) {
                     oracle.set(deferred.will, Outcome::Returned, context);
                     context.stats.dropped_wills += 1;
@@ -456,15 +455,14 @@ impl Device {
             self.stray_connects.remove(0);
         } else if is_reported || is_at_leader {
             let grace = Duration::from_millis((context.will_grace_s * 1000 - CLOCK_SKEW_MS).into());
-            let is_lossy = matches!(context.permanent, Some(PermanentFault::LossyPaths(_)));
+            let is_faulty = |it: Leader| context.faulty.contains(&machine_index(it.member.node));
             self.deferred.push(DeferredWill {
                 will,
                 due: connection.alive_at + grace,
-                unaware_leader: connection.leader.filter(|it| {
-                    is_lossy
-                        && !is_at_leader
-                        && context.faulty.contains(&machine_index(it.member.node))
-                }),
+                proxy: connection
+                    .leader
+                    .is_some_and(is_faulty)
+                    .then(|| machine_index(connection.node.node)),
             });
         }
         Ok(())

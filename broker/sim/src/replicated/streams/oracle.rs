@@ -67,6 +67,17 @@ impl StreamOracle {
             "reader",
             || format!("a reader of {name} stays at {next}"),
         )?;
+        // Retention explains a gap only before the messages that it keeps.
+        let is_seen = |offset| self.seen.contains_key(&(name, offset));
+        let has_tail = name != "short" || (next.saturating_sub(SHORT_MESSAGES)..next).all(is_seen);
+        let has_topic = |it: &usize| {
+            self.log(name)
+                .any(|(_, other)| other % TOPICS.len() == it % TOPICS.len())
+        };
+        let has_topics = name != "last" || self.acknowledged.iter().all(has_topic);
+        ensure(has_tail && has_topics, "reader", || {
+            format!("a reader of {name} has skipped what the stream must keep")
+        })?;
         if name != "all" {
             return Ok(());
         }
