@@ -20,7 +20,6 @@
 
 mod filler;
 mod json;
-mod legacy;
 mod series;
 
 use wire_message::Instant;

@@ -45,21 +45,16 @@ pub(super) enum Background {
     #[value(skip)]
     Idle,
     /// A metrics scrape and a client list each second, and a trace of one pair of clients
-    #[value(alias = "operator")]
     Monitoring,
     /// Password hashing in another process, which shows the cost of shared CPU caches
-    #[value(alias = "stranger")]
     Hashing,
     /// 55 anonymous connects per second: the control for `passwords`
-    #[value(alias = "guests")]
     Anonymous,
     /// Logins with Argon2id passwords, as fast as possible
     Passwords,
     /// Logins against an HTTP backend, as fast as possible
-    #[value(alias = "questions")]
     HttpLogins,
     /// 2,000 TCP connects per second: the control for `handshakes`
-    #[value(alias = "newcomers")]
     Connects,
     /// 2,000 full TLS handshakes per second
     Handshakes,

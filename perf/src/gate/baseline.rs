@@ -5,7 +5,6 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::figure::Figure;
@@ -38,9 +37,6 @@ pub(crate) struct Baseline {
     pub(crate) compiler: Option<String>,
     #[serde(default)]
     pub(crate) figures: BTreeMap<String, Bounds>,
-    /// Files of 0.5.0 and earlier have this key. An update drops it.
-    #[serde(default, rename = "history", skip_serializing)]
-    _history: IgnoredAny,
 }
 
 /// The baseline and bounds of one figure.
@@ -65,7 +61,6 @@ impl Default for Baseline {
             schema: SCHEMA,
             compiler: None,
             figures: BTreeMap::new(),
-            _history: IgnoredAny,
         }
     }
 }

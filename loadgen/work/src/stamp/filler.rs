@@ -3,7 +3,7 @@
 use loadgen_plan::random::mix;
 
 use super::series::OFFSETS;
-use super::{Series, Stamp, json, legacy};
+use super::{Series, Stamp, json};
 
 /// Writes and reads payloads.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl Filler {
         let stamp = Stamp::parse(payload, run)?;
         let series = self.series(payload.len(), &stamp);
         let Some(filler) = series.strip_stamp(payload, stamp.sequence) else {
-            return read_other_form(payload, run);
+            return read_json(payload);
         };
         (stamp.run != run || series.filler(stamp.sequence) == Some(filler)).then_some(stamp)
     }
@@ -55,11 +55,9 @@ impl Filler {
     }
 }
 
-/// Decodes a JSON payload, or one that an earlier version has left with the broker.
+/// Decodes a JSON payload, outside the hot path.
 #[cold]
 #[inline(never)]
-fn read_other_form(payload: &[u8], run: u32) -> Option<Stamp> {
-    json::read(payload).or_else(|| {
-        Stamp::parse(payload, run).filter(|stamp| stamp.run != run && legacy::is_valid(payload))
-    })
+fn read_json(payload: &[u8]) -> Option<Stamp> {
+    json::read(payload)
 }

@@ -137,7 +137,7 @@ impl<'a> Series<'a> {
 
 /// One word's term of the long checksum. With odd factors, changing one word changes the sum.
 #[inline(always)]
-pub(super) const fn term(index: usize, word: u64) -> u64 {
+const fn term(index: usize, word: u64) -> u64 {
     const FACTORS: [u64; 4] = [
         0x9e37_79b9_7f4a_7c15,
         0xbf58_476d_1ce4_e5b9,

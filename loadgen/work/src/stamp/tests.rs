@@ -134,22 +134,3 @@ fn fillers_of_neighbours_differ() {
     assert_ne!(fill(0, 0), fill(1, 0));
     assert_eq!(fill(3, 4), fill(3, 4));
 }
-
-#[test]
-fn a_payload_of_an_earlier_version_is_recognized() {
-    let words: [u64; 5] = [
-        0x0000_0000_f53d_70f6,
-        0x1b33_0f76_0000_0000,
-        0x0000_1b6e_c37f_3d5c,
-        0x0000_1b6e_c37f_e312,
-        0x08b4_fda8_c892_b50e,
-    ];
-    let mut payload = words.map(u64::to_le_bytes).concat();
-    let filler = Filler::new(0, 64);
-    assert_eq!(
-        filler.read(&payload, 7).map(|stamp| stamp.run),
-        Some(0x1b33_0f76)
-    );
-    payload[39] ^= 1;
-    assert_eq!(filler.read(&payload, 7), None);
-}

@@ -37,16 +37,6 @@ fn the_baseline_round_trips() {
 }
 
 #[test]
-fn a_history_is_accepted_but_neither_written_nor_committed() {
-    let old = format!("{TEXT}[[history]]\nreason = \"first\"\n");
-    let text = Baseline::parse(&old).unwrap().text().unwrap();
-    assert_eq!(text, Baseline::parse(TEXT).unwrap().text().unwrap());
-    assert!(!text.contains("history"), "{text}");
-    let committed = fs::read_to_string(super::super::default_baseline()).unwrap();
-    assert!(!committed.contains("[[history]]"));
-}
-
-#[test]
 fn an_update_keeps_tolerance_and_limit_and_describes_the_change() {
     let (baseline, changes) = updated(901.23).unwrap();
     let allowed = &baseline.figures["publish-instructions"];
