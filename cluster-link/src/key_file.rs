@@ -1,9 +1,9 @@
 //! The cluster key file, identical on all nodes.
 
+use hex::FromHex;
 use thiserror::Error;
 use wire_message::Seed;
 
-use crate::hex;
 use crate::membership::{ClusterKey, Keyring};
 
 /// The secrets that all nodes of a cluster share.
@@ -35,8 +35,8 @@ impl KeyFile {
             "# The key of a Skein cluster: the same file on each node. Anyone who has it can join the cluster.\n# To rotate the key \
              without downtime: add a new one as `accept = ` on all nodes, then swap the\n# two everywhere, then remove the old one. Keep \
              the seed.\nseed = {}\nkey = {}\n",
-            hex::write(seed),
-            hex::write(key),
+            hex::encode(seed),
+            hex::encode(key),
         )
     }
 
@@ -59,7 +59,7 @@ impl KeyFile {
                 "accept" => accepted = Some(key(value).ok_or(invalid)?),
                 "key" => sending = Some(key(value).ok_or(invalid)?),
                 "seed" => {
-                    let bytes = hex::read(value).ok_or(invalid)?;
+                    let bytes = FromHex::from_hex(value).map_err(|_| invalid)?;
                     seed = Some(Seed(u64::from_be_bytes(bytes)));
                 }
                 _ => return Err(invalid),
@@ -76,7 +76,7 @@ impl KeyFile {
 }
 
 fn key(digits: &str) -> Option<ClusterKey> {
-    hex::read(digits).map(|secret| ClusterKey::new(&secret))
+    Some(ClusterKey::new(&FromHex::from_hex(digits).ok()?))
 }
 
 #[cfg(test)]

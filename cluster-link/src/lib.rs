@@ -7,7 +7,6 @@
 
 mod claim_map;
 mod feature_level;
-mod hex;
 pub mod interest;
 mod key_file;
 pub mod link;

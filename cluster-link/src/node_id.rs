@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::hex;
+use hex::FromHex;
 
 /// A node's identity: 128 random bits, generated once and stored in its data directory.
 ///
@@ -17,13 +17,14 @@ impl NodeId {
     /// Parses 32 hexadecimal digits; `None` if they are invalid or all zero.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        hex::read(text).map(Self).filter(|id| *id != Self::UNKNOWN)
+        let id = Self(FromHex::from_hex(text).ok()?);
+        (id != Self::UNKNOWN).then_some(id)
     }
 }
 
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 

@@ -21,25 +21,10 @@ use catalogue::{Sample, all};
 /// A name and hexadecimal digits in each line.
 const VERSION_3: &str = include_str!("samples/version_3.txt");
 
-fn hex(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    for byte in bytes {
-        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
-    }
-    text
-}
-
-fn unhex(text: &str) -> Vec<u8> {
-    let byte = |pair: &[u8]| {
-        let pair = str::from_utf8(pair).expect("hexadecimal digits");
-        u8::from_str_radix(pair, 16).expect("hexadecimal digits")
-    };
-    text.as_bytes().chunks(2).map(byte).collect()
-}
-
 fn samples() -> BTreeMap<&'static str, Vec<u8>> {
     let lines = VERSION_3.lines().filter_map(|line| line.split_once(' '));
-    lines.map(|(name, bytes)| (name, unhex(bytes))).collect()
+    let sample = |(name, digits)| (name, hex::decode(digits).expect("hexadecimal digits"));
+    lines.map(sample).collect()
 }
 
 #[test]
@@ -50,7 +35,8 @@ fn nothing_is_without_a_sample() {
         .map(|(name, sample)| (name, sample.write()));
     for (name, bytes) in all.chain(link()).chain([announcement()]) {
         if !samples.contains_key(name) {
-            writeln!(missing, "{name} {}", hex(&bytes)).expect("writing to a string cannot fail");
+            writeln!(missing, "{name} {}", hex::encode(&bytes))
+                .expect("writing to a string cannot fail");
         }
     }
     assert!(missing.is_empty(), "lines to be added:\n{missing}");
@@ -65,7 +51,7 @@ fn version_3_is_compatible_in_both_directions() {
         assert!(
             written.starts_with(bytes),
             "{name}: what is new stands behind what earlier versions read, not {}",
-            hex(&written)
+            hex::encode(&written)
         );
     }
 }
@@ -168,7 +154,7 @@ fn a_link_is_opened_and_used_as_by_version_3() {
     let mut receiver = Receiver::new(&hello, 900_000);
     let mut answer = Vec::new();
     receiver.connect(&hello, &mut answer).expect("they fit");
-    assert_eq!(hex(&answer), hex(sample("link-welcome")));
+    assert_eq!(hex::encode(&answer), hex::encode(sample("link-welcome")));
     for name in ["link-frames", "link-frames-packed"] {
         let mut receiver = Receiver::new(&hello, 900_000);
         receiver.connect(&hello, &mut Vec::new()).expect("they fit");
@@ -189,7 +175,7 @@ fn a_link_is_opened_and_used_as_by_version_3() {
         .expect("the answer is right");
     let mut frames = Vec::new();
     sender.write(usize::MAX, &mut frames);
-    assert_eq!(hex(&frames), hex(sample("link-frames")));
+    assert_eq!(hex::encode(&frames), hex::encode(sample("link-frames")));
 }
 
 const START: Instant = Instant::from_secs(1_000);

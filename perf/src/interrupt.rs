@@ -1,6 +1,5 @@
 //! Signal handling, so that child processes are stopped before this program exits.
 
-use std::fs;
 use std::process;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -8,6 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use procfs_core::FromRead;
+use procfs_core::process::Status;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
@@ -29,9 +30,9 @@ impl Interrupt {
     /// the third exits immediately.
     pub(crate) fn watch() -> Result<Self> {
         let mut handled = vec![SIGINT, SIGTERM];
-        let status = fs::read_to_string("/proc/self/status").context("read how signals are set")?;
+        let status = Status::from_file("/proc/self/status").context("read how signals are set")?;
         // Keep SIGHUP ignored under `nohup`.
-        if !is_ignored(&status, SIGHUP) {
+        if status.sigign & (1 << (SIGHUP - 1)) == 0 {
             handled.push(SIGHUP);
         }
         let mut signals = Signals::new(handled).context("watch signals")?;
@@ -92,14 +93,6 @@ impl Interrupt {
     }
 }
 
-/// Whether a process whose `/proc/PID/status` this is ignores the signal.
-fn is_ignored(status: &str, signal: i32) -> bool {
-    let mut lines = status.lines();
-    let mask = lines.find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask >> (signal - 1) & 1 == 1)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -112,12 +105,5 @@ mod tests {
         assert!(interrupt.is_set() && !interrupt.is_repeated() && interrupt.check().is_err());
         interrupt.record();
         assert!(interrupt.is_repeated());
-    }
-
-    #[test]
-    fn a_signal_is_ignored_if_its_bit_is_set() {
-        let status = "Name:\tperf\nSigBlk:\t0000000000000000\nSigIgn:\t0000000000001001\n";
-        assert!(is_ignored(status, SIGHUP) && !is_ignored(status, SIGINT));
-        assert!(!is_ignored("Name:\tperf\n", SIGHUP));
     }
 }

@@ -6,9 +6,8 @@ use std::thread;
 
 use loadgen_report::units::bytes;
 use nix::sys::resource::{Resource, getrlimit};
+use procfs_core::{CpuInfo, FromRead, Meminfo};
 use serde::{Deserialize, Serialize};
-
-use crate::metrics::Metrics;
 
 /// The placeholder for an unavailable value.
 const UNAVAILABLE: &str = "unavailable";
@@ -54,7 +53,7 @@ impl Machine {
                     .to_owned(),
             )
         };
-        let memory = Metrics::read("/proc/meminfo").and_then(|it| it.bytes("MemTotal:"));
+        let memory = Meminfo::from_file("/proc/meminfo").map(|it| it.mem_total);
         let load = read("/proc/loadavg")
             .split(' ')
             .next()
@@ -122,9 +121,9 @@ fn read(path: &str) -> String {
 }
 
 fn processor() -> String {
-    let text = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
-    let name = field(&text, "model name", ':');
-    name.map_or_else(|| std::env::consts::ARCH.to_owned(), str::to_owned)
+    let info = CpuInfo::from_file("/proc/cpuinfo").ok();
+    let name = info.as_ref().and_then(|it| it.model_name(0));
+    name.unwrap_or(std::env::consts::ARCH).to_owned()
 }
 
 /// The output of `systemd-detect-virt`, falling back to the CPU's hypervisor flag.

@@ -4,6 +4,9 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::Duration;
 
+use procfs_core::FromRead;
+use procfs_core::process::MemoryMaps;
+
 use crate::metrics::Metrics;
 use crate::process::Running;
 
@@ -60,9 +63,12 @@ impl HoldMonitor {
 /// Anonymous resident bytes of the brokers' live processes. File-backed pages are excluded,
 /// because the kernel evicts them unpredictably.
 pub(crate) fn resident_bytes<'a>(brokers: impl IntoIterator<Item = &'a Running>) -> u64 {
-    let read = |pid: u32| Metrics::read(&format!("/proc/{pid}/smaps_rollup"))?.bytes("Anonymous:");
+    let read = |pid: u32| {
+        let rollup = MemoryMaps::from_file(format!("/proc/{pid}/smaps_rollup")).ok()?;
+        rollup.0.first()?.extension.map.get("Anonymous").copied()
+    };
     let pids = brokers.into_iter().flat_map(Running::pids);
-    pids.filter_map(|pid| read(pid).ok()).sum()
+    pids.filter_map(read).sum()
 }
 
 #[cfg(test)]

@@ -27,6 +27,8 @@ use crate::interrupt::{Interrupt, POLL_INTERVAL};
 use crate::metrics::Metrics;
 
 pub(crate) use group::Group;
+use procfs_core::FromRead;
+use procfs_core::process::Io;
 use tree::{kill_survivors, process_tree};
 
 /// Time allowed for the relay to listen.
@@ -160,11 +162,11 @@ impl Running {
     /// log after startup, which would otherwise count towards a measurement.
     pub(crate) fn await_quiet(&self, quiet: Duration, timeout: Duration) -> Result<()> {
         /// An idle broker's threads wake each other with writes of eight bytes.
-        const WAKE_UP_BYTES: f64 = 64.0;
+        const WAKE_UP_BYTES: u64 = 64;
         let path = format!("/proc/{}/io", self.pid()?);
-        let (mut last, mut since) = (0.0, Instant::now());
+        let (mut last, mut since) = (0, Instant::now());
         self.interrupt.wait_for("startup work", timeout, || {
-            let written = Metrics::read(&path)?.value("wchar:")?;
+            let written = Io::from_file(&path)?.wchar;
             if written > last + WAKE_UP_BYTES {
                 since = Instant::now();
             }

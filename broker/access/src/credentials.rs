@@ -11,8 +11,8 @@ mod users;
 
 pub use self::decoy::Decoy;
 pub use self::key_set::KeySet;
+pub(crate) use self::password::hex_digest;
 pub use self::password::{HashError, HashMemory, HashSettings, Password, hash_password};
-pub(crate) use self::password::{hex_digest, unhex};
 pub(crate) use self::request::Outcome;
 pub use self::request::{AuthContext, AuthRequest, PasswordCheck, Refusal};
 pub(crate) use self::scram::{ITERATIONS_MAX, Verifier};

@@ -1,11 +1,12 @@
 //! Monotonic and CPU-time clocks.
 
-use std::fs;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use nix::sys::time::TimeSpec;
 use nix::time::{ClockId, clock_getcpuclockid, clock_gettime};
 use nix::unistd::Pid;
+use procfs_core::FromRead;
+use procfs_core::process::Schedstat;
 use wire_message::Instant;
 
 /// The coordinator's monotonic clock minus this machine's.
@@ -41,9 +42,7 @@ pub(crate) fn thread_cpu_ns() -> u64 {
 
 /// Run queue wait of the calling thread in nanoseconds; zero if the kernel does not report it.
 pub(crate) fn thread_waited_ns() -> u64 {
-    let text = fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    let waited = text.split(' ').nth(1).and_then(|field| field.parse().ok());
-    waited.unwrap_or(0)
+    Schedstat::from_file("/proc/thread-self/schedstat").map_or(0, |it| it.run_delay)
 }
 
 /// CPU time of a process in nanoseconds, including exited threads; `None` if it does not exist.

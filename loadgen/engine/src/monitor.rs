@@ -5,6 +5,9 @@ use std::fs;
 use std::io::{Error, ErrorKind, Result};
 use std::path::{Path, PathBuf};
 
+use procfs_core::FromRead;
+use procfs_core::process::{MemoryMaps, Schedstat, Stat, Status};
+
 use crate::clock;
 
 /// Resource usage since monitoring started, and current resident memory.
@@ -137,7 +140,7 @@ impl Process {
                 continue;
             };
             // A thread may end between the listing and the reading.
-            let Ok(now) = Counters::read(&entry.path()) else {
+            let Some(now) = Counters::read(&entry.path()) else {
                 continue;
             };
             let last = self.threads.insert(id, now).unwrap_or_default();
@@ -148,13 +151,10 @@ impl Process {
 
     fn resident_bytes(&self, memory: Memory) -> Option<u64> {
         let exact = || {
-            let text = fs::read_to_string(self.folder.join("smaps_rollup")).ok()?;
-            Some(field(&text, "Rss:")? * 1024)
+            let rollup = MemoryMaps::from_file(self.folder.join("smaps_rollup")).ok()?;
+            rollup.0.first()?.extension.map.get("Rss").copied()
         };
-        let quick = || {
-            let text = fs::read_to_string(self.folder.join("status")).ok()?;
-            Some(field(&text, "VmRSS:")? * 1024)
-        };
+        let quick = || Some(Status::from_file(self.folder.join("status")).ok()?.vmrss? * 1024);
         match memory {
             Memory::Exact => exact().or_else(quick),
             Memory::Quick => quick(),
@@ -164,20 +164,16 @@ impl Process {
 
 impl Counters {
     /// Reads the counters of the thread with this `/proc` directory.
-    fn read(folder: &Path) -> Result<Self> {
-        let text = fs::read_to_string(folder.join("schedstat"))?;
-        let cpu_ns = text.split(' ').next().and_then(|first| first.parse().ok());
-        let text = fs::read_to_string(folder.join("status"))?;
-        let read = || {
-            Some(Self {
-                cpu_ns: cpu_ns?,
-                switches: Switches {
-                    voluntary: field(&text, "voluntary_ctxt_switches:")?,
-                    involuntary: field(&text, "nonvoluntary_ctxt_switches:")?,
-                },
-            })
-        };
-        read().ok_or_else(|| Error::new(ErrorKind::InvalidData, "malformed thread status"))
+    fn read(folder: &Path) -> Option<Self> {
+        let time = Schedstat::from_file(folder.join("schedstat")).ok()?;
+        let status = Status::from_file(folder.join("status")).ok()?;
+        Some(Self {
+            cpu_ns: time.sum_exec_runtime,
+            switches: Switches {
+                voluntary: status.voluntary_ctxt_switches?,
+                involuntary: status.nonvoluntary_ctxt_switches?,
+            },
+        })
     }
 }
 
@@ -197,23 +193,11 @@ impl Switches {
 
 /// The start time, in clock ticks, of the process with this `/proc` directory; an error if it has exited.
 fn start_time(folder: &Path) -> Result<u64> {
-    let text = fs::read_to_string(folder.join("stat"))?;
-    // The command name may contain any character, so parse from the last parenthesis.
-    let fields = text.rsplit_once(')').map_or("", |(_, fields)| fields);
-    let mut fields = fields.split_whitespace();
-    match fields.next() {
-        Some("X" | "Z") => Err(Error::new(ErrorKind::NotFound, "the process has ended")),
-        _ => fields
-            .nth(18)
-            .and_then(|ticks| ticks.parse().ok())
-            .ok_or_else(|| Error::new(ErrorKind::InvalidData, "malformed process status")),
+    let stat = Stat::from_read(fs::File::open(folder.join("stat"))?).map_err(Error::other)?;
+    match stat.state {
+        'X' | 'Z' => Err(Error::new(ErrorKind::NotFound, "the process has ended")),
+        _ => Ok(stat.starttime),
     }
-}
-
-/// The number after `name` at the start of a line.
-fn field(text: &str, name: &str) -> Option<u64> {
-    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
-    line.split_whitespace().next()?.parse().ok()
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use ureq::http::Request;
 
 use super::background::Throughput;
 use crate::metrics::{Metrics, http};
@@ -79,11 +80,14 @@ impl ApiClient {
     }
 
     fn request(&self, method: &str, path: &str, body: &str) -> Result<String> {
-        let (key, length) = (STANDARD.encode(Self::KEY), body.len());
-        let request = format!(
-            "{method} /api/v5{path} HTTP/1.0\r\nHost: localhost\r\nAuthorization: Basic {key}\r\n\
-             Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
-        );
-        http(self.api, &request)
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("http://{}/api/v5{path}", self.api))
+            .header(
+                "authorization",
+                format!("Basic {}", STANDARD.encode(Self::KEY)),
+            )
+            .header("content-type", "application/json");
+        http(request.body(body)?)
     }
 }

@@ -1,9 +1,9 @@
 //! The cost of forwarded messages compared with local ones.
 
-use std::fs;
-
 use anyhow::{Context, Result, ensure};
 use loadgen_report::units::float;
+use procfs_core::FromRead;
+use procfs_core::net::InterfaceDeviceStatus;
 
 use super::nodes::{LinkOptions, Nodes};
 use crate::bench::Bench;
@@ -76,8 +76,7 @@ impl Forwarding {
 
 /// Bytes on the loopback interface of this network namespace.
 pub(crate) fn loopback_bytes() -> Result<f64> {
-    let text = fs::read_to_string("/proc/net/dev").context("read /proc/net/dev")?;
-    let line = text.lines().find_map(|it| it.trim().strip_prefix("lo:"));
-    let bytes = line.and_then(|it| it.split_whitespace().next()?.parse().ok());
+    let interfaces = InterfaceDeviceStatus::from_file("/proc/net/dev")?.0;
+    let bytes = interfaces.get("lo").map(|it| float(it.recv_bytes));
     bytes.context("there is no loopback interface")
 }

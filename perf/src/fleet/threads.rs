@@ -5,6 +5,10 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use loadgen_report::units::float;
+use procfs_core::FromRead;
+use procfs_core::process::{Schedstat, Status};
+
 use crate::statistics::median;
 
 /// The pool of Skein's shards.
@@ -129,11 +133,8 @@ impl Threads {
 /// The voluntary context switches of the live threads of these processes.
 pub(super) fn wake_ups(pids: &[u32]) -> f64 {
     let read = |task: PathBuf| {
-        let status = fs::read_to_string(task.join("status")).ok()?;
-        let count = status
-            .lines()
-            .find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"))?;
-        count.trim().parse::<f64>().ok()
+        let status = Status::from_file(task.join("status")).ok()?;
+        status.voluntary_ctxt_switches.map(float)
     };
     pids.iter().copied().flat_map(tasks).filter_map(read).sum()
 }
@@ -145,9 +146,9 @@ fn tasks(pid: u32) -> impl Iterator<Item = PathBuf> {
 
 /// A thread's name and time; `None` if it has exited.
 fn read_task(path: &Path) -> Option<(String, f64)> {
-    let read = |file| fs::read_to_string(path.join(file)).ok();
-    let time_ns: f64 = read("schedstat")?.split(' ').next()?.parse().ok()?;
-    Some((read("comm")?, time_ns / 1e3))
+    let time = Schedstat::from_file(path.join("schedstat")).ok()?;
+    let name = fs::read_to_string(path.join("comm")).ok()?;
+    Some((name, float(time.sum_exec_runtime) / 1e3))
 }
 
 #[cfg(test)]

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use loadgen_report::units::float;
+use procfs_core::{FromRead, Meminfo};
 
 use super::idle_clients::IdleClients;
 use super::server;
 use crate::interrupt::Interrupt;
 use crate::memory::{READ_EVERY, Readings, resident_bytes};
-use crate::metrics::Metrics;
 use crate::process::Running;
 
 /// Client counts of the two readings. Each client takes a file descriptor in both processes.
@@ -103,7 +103,7 @@ fn connections(
 
 /// Kernel slab bytes, which include sockets.
 fn kernel_bytes() -> Result<u64> {
-    Metrics::read("/proc/meminfo")?.bytes("Slab:")
+    Ok(Meminfo::from_file("/proc/meminfo")?.slab)
 }
 
 /// Memory per subscription, from one broker with few and another with many per client.

@@ -7,6 +7,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 use shard_uring::available_cores;
 
 use crate::bench::skein;
@@ -109,10 +111,8 @@ fn until_sample(now: SystemTime) -> Duration {
 /// Whether every thread in a `/proc` task directory is stopped by a signal or a tracer.
 fn all_stopped(tasks: &Path) -> Result<bool> {
     for task in fs::read_dir(tasks).context("list the broker's threads")? {
-        let status = fs::read_to_string(task?.path().join("stat")).unwrap_or_default();
-        // The command name is in parentheses and may contain any character.
-        let state = status.rsplit_once(") ").map(|(_, rest)| rest);
-        if !state.is_some_and(|state| state.starts_with(['T', 't'])) {
+        let stat = Stat::from_file(task?.path().join("stat"));
+        if !stat.is_ok_and(|stat| matches!(stat.state, 'T' | 't')) {
             return Ok(false);
         }
     }

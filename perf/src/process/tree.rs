@@ -3,6 +3,8 @@
 use std::fs;
 
 use nix::sys::signal::Signal;
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 
 /// A process, identified by pid and start time because pids are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,19 +53,12 @@ fn processes() -> Vec<Member> {
 
 /// `None` if the process does not exist or is a zombie.
 fn read(pid: u32) -> Option<Member> {
-    let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The command name is in parentheses and may contain any character.
-    let (_, rest) = text.rsplit_once(')')?;
-    let mut fields = rest.split_ascii_whitespace();
-    let state = fields.next()?;
-    let parent = fields.next()?.parse().ok()?;
-    let group = fields.next()?.parse().ok()?;
-    let started = fields.nth(16)?.parse().ok()?;
-    (state != "Z").then_some(Member {
+    let stat = Stat::from_file(format!("/proc/{pid}/stat")).ok()?;
+    (stat.state != 'Z').then_some(Member {
         pid,
-        parent,
-        group,
-        started,
+        parent: stat.ppid.try_into().ok()?,
+        group: stat.pgrp.try_into().ok()?,
+        started: stat.starttime,
     })
 }
 

@@ -3,10 +3,12 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use loadgen_report::units::float;
+use procfs_core::FromRead;
+use procfs_core::process::Io;
 
 use crate::fleet::threads::Threads;
 use crate::interrupt::Interrupt;
-use crate::metrics::Metrics;
 use crate::process::Running;
 
 /// The metric that counts a store's WAL bytes.
@@ -36,7 +38,7 @@ pub(crate) fn table_bytes(nodes: &[Running]) -> Result<f64> {
         ensure!(!ids.is_empty(), "the broker has no thread named {pool}");
         for id in ids {
             let id = id.display();
-            bytes += Metrics::read(&format!("/proc/{id}/task/{id}/io"))?.value("wchar:")?;
+            bytes += float(Io::from_file(format!("/proc/{id}/task/{id}/io"))?.wchar);
         }
     }
     Ok(bytes)

@@ -1,9 +1,9 @@
 //! The CPU time of flushes and compactions, once the replication log is full.
 
-use std::fs;
-
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use loadgen_report::units::float;
+use procfs_core::FromRead;
+use procfs_core::process::Stat;
 
 use super::series::sample;
 use crate::bench::Bench;
@@ -45,28 +45,12 @@ pub(super) fn table_us(
 fn totals_us(nodes: &[Running]) -> Result<[f64; 2]> {
     let pids: Vec<_> = nodes.iter().flat_map(Running::pids).collect();
     let threads = Threads::read(&pids);
-    let process = |pid| process_us(&fs::read_to_string(format!("/proc/{pid}/stat"))?);
+    let process = |pid| {
+        let stat = Stat::from_file(format!("/proc/{pid}/stat"))?;
+        Ok(float(stat.utime + stat.stime) * TICK_US)
+    };
     // Each subcompaction has a thread that exits with it, and only the process keeps its time.
     let exited = pids.iter().map(process).sum::<Result<f64>>()? - threads.total();
     let live: f64 = COMPACTION.iter().map(|it| threads.pool(it).total).sum();
     Ok([threads.pool(FLUSH).total, live + exited])
-}
-
-/// The user and system time in a process's `stat` file.
-fn process_us(stat: &str) -> Result<f64> {
-    // The command name is in parentheses and may contain any character.
-    let fields = stat.rsplit_once(") ").context("no command name")?.1;
-    let ticks = fields.split(' ').skip(11).take(2).map(str::parse::<f64>);
-    Ok(ticks.sum::<Result<f64, _>>()? * TICK_US)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_process_has_its_user_and_system_time() {
-        let stat = "7 (a) b) S 1 7 7 0 -1 4194304 90 8 1 2 30 12 500 600 20 0 9";
-        assert_eq!(process_us(stat).ok(), Some(420_000.0));
-    }
 }

@@ -4,6 +4,10 @@ use std::fs;
 use std::panic::catch_unwind;
 use std::path::Path;
 
+use rand::distr::uniform::SampleUniform;
+use rand::{RngExt, SeedableRng};
+use rand_pcg::Pcg64Mcg;
+
 use crate::Samples;
 
 const MUTATED_INPUTS: usize = 2_000;
@@ -15,22 +19,30 @@ const BYTES_PER_INPUT_BYTE: u64 = 64;
 /// The memory that a target may use for any input.
 const FIXED_BYTES: u64 = 32 << 10;
 
-/// A linear congruential generator. The field is its seed.
+/// A seeded random number generator.
 #[derive(Debug)]
-pub struct Random(pub u64);
+pub struct Random(Pcg64Mcg);
 
 impl Random {
-    /// A number below `bound`, which must not be zero.
-    pub const fn below(&mut self, bound: usize) -> usize {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) as usize % bound
+    /// The same seed gives the same numbers.
+    #[must_use]
+    pub fn new(seed: u64) -> Self {
+        Self(Pcg64Mcg::seed_from_u64(seed))
     }
 
-    const fn byte(&mut self) -> u8 {
-        self.below(256).to_le_bytes()[0]
+    /// Any 64 bits.
+    pub fn draw(&mut self) -> u64 {
+        self.0.random()
+    }
+
+    /// Any byte.
+    pub fn byte(&mut self) -> u8 {
+        self.0.random()
+    }
+
+    /// A number below `bound`, which must not be zero.
+    pub fn below<T: SampleUniform + PartialOrd + Default>(&mut self, bound: T) -> T {
+        self.0.random_range(T::default()..bound)
     }
 
     fn mutate(&mut self, bytes: &mut Vec<u8>, other: &[u8]) {
@@ -75,7 +87,7 @@ pub fn check_decoder(folder: &str, name: &str, target: fn(&[u8]) -> u64) {
     for input in &inputs {
         check(target, input, seed);
     }
-    let mut random = Random(seed);
+    let mut random = Random::new(seed);
     for _ in 0..MUTATED_INPUTS {
         let mut input = inputs[random.below(inputs.len())].clone();
         for _ in 0..=random.below(3) {

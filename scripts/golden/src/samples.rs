@@ -47,8 +47,7 @@ impl Samples {
     ///
     /// If the sample differs or is missing.
     pub fn pin(&mut self, name: &str, encoded: &[u8]) -> Vec<u8> {
-        let pairs: Vec<_> = encoded.iter().map(|byte| format!("{byte:02x}")).collect();
-        unhex(&self.pin_text(name, &pairs.concat()))
+        unhex(&self.pin_text(name, &hex::encode(encoded)))
     }
 
     /// Like [`Self::pin`], for one line of text.
@@ -112,8 +111,7 @@ impl Drop for Samples {
 }
 
 fn unhex(text: &str) -> Vec<u8> {
-    let byte = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).expect("hexadecimal digits");
-    (0..text.len()).step_by(2).map(byte).collect()
+    hex::decode(text).expect("hexadecimal digits")
 }
 
 #[cfg(test)]

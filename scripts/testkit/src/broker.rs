@@ -1,7 +1,6 @@
 //! A standalone `skein` process on reserved ports.
 
 use std::fs;
-use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
@@ -55,9 +54,9 @@ impl Broker {
         self.process.wait_until(START_TIMEOUT, || {
             TcpStream::connect(self.mqtt.address())?;
             if self.has_api {
-                check_status(self.api.address())?;
+                return check_status(self.api.address());
             }
-            io::Result::Ok(())
+            Ok(())
         })?;
         Ok(self)
     }
@@ -69,12 +68,8 @@ impl Broker {
     }
 }
 
-fn check_status(api: SocketAddr) -> io::Result<()> {
-    let mut stream = TcpStream::connect(api)?;
-    stream.set_read_timeout(Some(START_TIMEOUT))?;
-    stream.write_all(b"GET /status HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    let is_ready = response.starts_with("HTTP/1.1 200");
-    is_ready.then_some(()).ok_or(io::Error::other(response))
+fn check_status(api: SocketAddr) -> Result<(), ureq::Error> {
+    let request = ureq::get(format!("http://{api}/status")).config();
+    let request = request.proxy(None).timeout_global(Some(START_TIMEOUT));
+    request.build().call().map(drop)
 }

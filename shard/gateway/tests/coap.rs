@@ -3,12 +3,13 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use scripts_golden::Random;
 use shard_gateway::coap::Coap;
 use shard_gateway::{AddressValidation, Counter};
 use wire_coap::{Block, Code, Kind, Message, Token, option};
 use wire_mqtt::ReasonCode;
 
-use crate::world::{Network, Published, Random, World, message};
+use crate::world::{Network, Published, World, message, mutation};
 
 fn settings(validation: AddressValidation) -> Coap {
     Coap {
@@ -413,13 +414,13 @@ fn no_sequence_of_messages_breaks_the_mqtt_side() {
         with(request(9, Code::PUT, "ps/a", [0; 16]), option::BLOCK1, 0x10),
     ]
     .map(|message| message.encode());
-    let (mut world, mut random) = (world(), Random(1));
+    let (mut world, mut random) = (world(), Random::new(1));
     for id in 0..10_000_u16 {
-        let mut datagram = random.mutation(&samples);
+        let mut datagram = mutation(&mut random, &samples);
         datagram[2..4].copy_from_slice(&id.to_be_bytes());
         world.receive(&datagram);
         world.publish(message("a", [0; 40], 0));
-        world.wait(random.next() % 50_000);
+        world.wait(random.below(50_000));
     }
     assert!(world.server.published.len() > 100 && world.count(Counter::Malformed) > 100);
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use scripts_golden::Random;
 use shard_gateway::mqtt_sn::{MqttSn, Predefined};
 use shard_gateway::{AddressValidation, Counter};
 use wire_mqtt_sn::{Filter, Packet, Publish, Qos, ReturnCode, Topic, WillTopic};
 
-use crate::world::{Network, Random, World, message};
+use crate::world::{Network, World, message, mutation};
 
 const OK: ReturnCode = ReturnCode::ACCEPTED;
 
@@ -574,11 +575,11 @@ fn no_sequence_of_packets_breaks_the_mqtt_side() {
         Packet::Disconnect(Some(5)),
     ]
     .map(bytes);
-    let (mut world, mut random) = (world(AddressValidation::Always, 1), Random(1));
+    let (mut world, mut random) = (world(AddressValidation::Always, 1), Random::new(1));
     for _ in 0..20_000 {
-        world.receive(&random.mutation(&samples));
+        world.receive(&mutation(&mut random, &samples));
         world.publish(message("a/b", "x", 0));
-        world.wait(random.next() % 3000);
+        world.wait(random.below(3000));
     }
     assert!(world.server.published.len() > 500 && world.count(Counter::Malformed) > 500);
 }

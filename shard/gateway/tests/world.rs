@@ -6,6 +6,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use scripts_golden::Random;
 use serde_json::Value;
 use shard_gateway::{CommandError, Context, Counter, Effects, Gateway, Route, Translator};
 use wire_message::{FilterRef, Instant, Qos, TopicRef};
@@ -241,7 +242,7 @@ impl World {
             is_declined: false,
             inbox: VecDeque::new(),
             counted: Vec::new(),
-            random: Random(seed),
+            random: Random::new(seed),
         }
     }
 
@@ -354,7 +355,7 @@ impl World {
             identity: self.identity,
             is_new_address,
             credit: self.credit,
-            random: &mut || self.random.next(),
+            random: &mut || self.random.draw(),
             effects: &mut effects,
         };
         let result = call(self.translator.as_mut(), &mut context);
@@ -406,30 +407,14 @@ impl World {
     }
 }
 
-/// `SplitMix64`.
-pub(crate) struct Random(pub(crate) u64);
-
-impl Random {
-    pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+/// One of `samples`, of which one in three has a byte changed.
+pub(crate) fn mutation(random: &mut Random, samples: &[Vec<u8>]) -> Vec<u8> {
+    let mut bytes = samples[random.below(samples.len())].clone();
+    if random.below(3) == 0 {
+        let at = random.below(bytes.len());
+        bytes[at] = random.byte();
     }
-
-    pub(crate) fn below(&mut self, end: usize) -> usize {
-        usize::try_from(self.next() % end as u64).unwrap()
-    }
-
-    /// One of `samples`, of which one in three has a byte changed.
-    pub(crate) fn mutation(&mut self, samples: &[Vec<u8>]) -> Vec<u8> {
-        let mut bytes = samples[self.below(samples.len())].clone();
-        if self.below(3) == 0 {
-            let at = self.below(bytes.len());
-            bytes[at] = self.next().to_le_bytes()[0];
-        }
-        bytes
-    }
+    bytes
 }
 
 /// Loses a fifth of the datagrams, duplicates a fifth, and delays each by up to 1.5 seconds.
@@ -445,7 +430,7 @@ pub(crate) struct Network {
 impl Network {
     pub(crate) fn new(seed: u64) -> Self {
         Self {
-            random: Random(!seed),
+            random: Random::new(!seed),
             inflight: Vec::new(),
             losses: BTreeMap::new(),
         }
@@ -483,7 +468,7 @@ impl Network {
         };
         *losses += u8::from(copies == 0);
         for _ in 0..copies {
-            let delay = Duration::from_millis(self.random.next() % 1500);
+            let delay = Duration::from_millis(self.random.below(1500));
             self.inflight
                 .push((now + delay, is_upward, datagram.to_vec()));
         }

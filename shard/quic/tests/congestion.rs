@@ -5,7 +5,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::harness::{NAME, Random, SERVER, TRUST, endpoint};
+use crate::harness::{NAME, SERVER, TRUST, endpoint};
+use scripts_golden::Random;
 use shard_quic::CongestionControl::{Auto, Bbr, Cubic, NewReno};
 use shard_quic::{CongestionControl, Endpoint, EndpointSettings, Output, QuicClient};
 use shard_uring::{DatagramHeader, Datagrams};
@@ -92,10 +93,10 @@ struct Direction {
 }
 
 impl Direction {
-    const fn new(path: Path, seed: u64) -> Self {
+    fn new(path: Path, seed: u64) -> Self {
         Self {
             path,
-            random: Random(seed),
+            random: Random::new(seed),
             busy_until: Instant::ZERO,
             in_flight: VecDeque::new(),
             sent_bytes: 0,

@@ -566,16 +566,16 @@ fn corrupt_datagrams_are_ignored() {
     for round in 0..5000 {
         let mut bytes = real.bytes.clone();
         match round % 3 {
-            0 => bytes.truncate(usize::try_from(world.random.below(bytes.len() as u64)).unwrap()),
+            0 => bytes.truncate(world.random.below(bytes.len())),
             1 => {
                 for _ in 0..=world.random.below(4) {
-                    let place = usize::try_from(world.random.below(bytes.len() as u64)).unwrap();
+                    let place = world.random.below(bytes.len());
                     bytes[place] ^= 1 << world.random.below(8);
                 }
             }
             _ => {
                 bytes = (0..world.random.below(1500))
-                    .map(|_| world.random.below(256).to_le_bytes()[0])
+                    .map(|_| world.random.byte())
                     .collect();
             }
         }

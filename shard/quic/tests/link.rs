@@ -53,7 +53,7 @@ fn begin(world: &mut World, connection: QuicKey) -> BTreeMap<StreamId, Exchange>
     let mut exchanges = BTreeMap::new();
     for number in 3..6 {
         let stream = world.client.open_stream(connection).unwrap();
-        let length = 1000 + world.random.below(100_000);
+        let length = 1000 + world.random.below(100_000_u64);
         let bytes = (0..length).map(|at| ((at * number) >> 4).to_le_bytes()[0]);
         let mut exchange = Exchange {
             bytes: bytes.collect(),

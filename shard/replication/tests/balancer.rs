@@ -290,7 +290,7 @@ fn random_change(map: &mut PartitionMap, random: &mut Random, new: u8) {
 #[test]
 fn no_change_moves_a_leader_twice_in_a_cluster_of_any_size() {
     for seed in 1..=60 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let numbers = (1..=12).take(1 + random.below(12));
         let founders: Vec<_> = numbers
             .map(|it| with_shards(it, [1, 2, 3, 16][random.below(4)]))

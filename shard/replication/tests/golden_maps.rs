@@ -134,7 +134,7 @@ fn step(script: &str, map: &Value) -> Value {
 }
 
 fn random_script(seed: u64) -> Vec<String> {
-    let mut random = Random(seed);
+    let mut random = Random::new(seed);
     let (partitions, nodes) = (2 + random.below(4), 2 + random.below(5));
     let replicas = [3, 2, 3, 1, 3, 5][random.below(6)];
     let mut script = vec![format!(

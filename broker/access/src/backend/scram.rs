@@ -7,7 +7,7 @@ use shard_engine::Grant;
 
 use super::record::ReplyError;
 use super::reply::{Answer, grant};
-use crate::credentials::{ITERATIONS_MAX, Password, ScramHash, ScramSettings, Verifier, unhex};
+use crate::credentials::{ITERATIONS_MAX, Password, ScramHash, ScramSettings, Verifier};
 
 impl ScramSettings {
     /// Parses `{"salt": "0a1b", "stored_key": "2c3d", "server_key": "4e5f", "iterations": 4096}`,
@@ -22,7 +22,8 @@ impl ScramSettings {
         let fields = serde_json::from_slice::<Map<String, Value>>(body).unwrap_or_default();
         let bytes = |name| {
             let digits = fields.get(name).and_then(Value::as_str);
-            digits.and_then(unhex).ok_or(ReplyError::Field(name))
+            let bytes = digits.and_then(|digits| hex::decode(digits).ok());
+            bytes.ok_or(ReplyError::Field(name))
         };
         let (salt, stored_key, server_key) =
             (bytes("salt")?, bytes("stored_key")?, bytes("server_key")?);

@@ -205,7 +205,7 @@ impl<'a> Kind<'a> {
             "sha512" => ring_pbkdf2::PBKDF2_HMAC_SHA512,
             _ => return None,
         };
-        let hash = unhex(digits)?;
+        let hash = hex::decode(digits).ok()?;
         (hash.len() >= HASH_BYTES_MIN).then_some(Self::Pbkdf2 {
             function,
             rounds: rounds.parse().ok()?,
@@ -225,7 +225,7 @@ impl<'a> Kind<'a> {
                 } else {
                     [salt, password]
                 };
-                let computed: Vec<u8> = hex(&digest_of(name, &both));
+                let computed = hex::encode(digest_of(name, &both)).into_bytes();
                 computed.ct_eq(hash.to_ascii_lowercase().as_bytes()).into()
             }
             Self::Phc(hash) if !fits_memory(hash) => false,
@@ -279,26 +279,7 @@ fn digest_of(name: &str, parts: &[&[u8]]) -> Vec<u8> {
 
 /// Hashes `text` with the named function and returns the digest in hexadecimal.
 pub(crate) fn hex_digest(name: &str, text: &[u8]) -> String {
-    let digits = hex(&digest_of(name, &[text]));
-    digits.into_iter().map(char::from).collect()
-}
-
-fn hex(bytes: &[u8]) -> Vec<u8> {
-    let digit = |value: u8| b"0123456789abcdef"[usize::from(value)];
-    let digits = bytes
-        .iter()
-        .flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]);
-    digits.collect()
-}
-
-/// Decodes hexadecimal; `None` if it is invalid.
-pub(crate) fn unhex(digits: &str) -> Option<Vec<u8>> {
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let bytes = digits.as_bytes().chunks(2).map(|pair| match *pair {
-        [high, low] => u8::try_from(digit(high)? << 4 | digit(low)?).ok(),
-        _ => None,
-    });
-    bytes.collect()
+    hex::encode(digest_of(name, &[text]))
 }
 
 impl Password {

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
 use broker_api::document;
+use scripts_golden::Random;
 use serde_json::{Value, json};
 
 use super::harness::start_with_clients;
@@ -33,15 +34,11 @@ const TEXTS: [&str; 20] = [
 ];
 
 /// A deterministic random number generator.
-struct Rng(u64);
+struct Rng(Random);
 
 impl Rng {
     fn below(&mut self, limit: usize) -> usize {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        usize::try_from(self.0 >> 33).unwrap() % limit.max(1)
+        self.0.below(limit.max(1))
     }
 
     fn text(&mut self) -> &'static str {
@@ -149,7 +146,7 @@ async fn random_requests_get_well_formed_responses() {
         .ok()
         .and_then(|text| text.parse().ok());
     let (start, duration) = (Instant::now(), Duration::from_secs(seconds.unwrap_or(0)));
-    let (mut random, mut sent, mut succeeded) = (Rng(1), 0, 0);
+    let (mut random, mut sent, mut succeeded) = (Rng(Random::new(1)), 0, 0);
     while sent < operations.len() * 12 || start.elapsed() < duration {
         let (method, path, operation) = &operations[sent % operations.len()];
         let path = random.path(path, operation);

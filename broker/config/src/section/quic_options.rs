@@ -50,10 +50,7 @@ impl QuicOptionsConfig {
     /// The bytes of `server_id`; `None` if it is malformed or too long.
     #[must_use]
     pub fn server_id_bytes(&self) -> Option<Vec<u8>> {
-        let digit = |byte: &u8| char::from(*byte).to_digit(16);
-        let byte =
-            |pair: &[u8]| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok();
-        let bytes: Option<Vec<u8>> = self.server_id.as_bytes().chunks(2).map(byte).collect();
+        let bytes = hex::decode(&self.server_id).ok();
         bytes.filter(|bytes| bytes.len() <= 8)
     }
 }

@@ -1,8 +1,7 @@
 //! A node on a loopback address of its own, as an operator sees it.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
@@ -12,6 +11,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use scripts_testkit::{Port, Process};
 use serde_json::Value;
+use ureq::Agent;
+use ureq::http::Request;
 
 use crate::broker::is_error_line;
 
@@ -119,29 +120,28 @@ impl Node {
     /// The JSON of a successful response, or null if it has none.
     pub(super) fn request(&self, method: &str, path: &str, body: &str) -> Result<Value, String> {
         let key = fs::read_to_string(self.folder.join("data/api.key")).unwrap_or_default();
-        let request = format!(
-            "{method} {path} HTTP/1.0\r\nHost: {}\r\nAuthorization: Basic {}\r\n\
-             Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-            self.address,
-            STANDARD.encode(key.trim()),
-            body.len()
-        );
-        let mut response = String::new();
-        let exchanged = TcpStream::connect(SocketAddr::from((self.address, *API_PORT)));
-        let exchanged = exchanged.and_then(|mut stream| {
-            stream.set_read_timeout(Some(REQUEST_TIME))?;
-            stream.write_all(request.as_bytes())?;
-            stream.read_to_string(&mut response)
-        });
-        let failed = |why: &str| format!("{method} {path} on {}: {why}", self.name);
-        exchanged.map_err(|error| failed(&error.to_string()))?;
-        let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
-        match head.split(' ').nth(1) {
-            Some(status) if status.starts_with('2') => {
-                Ok(serde_json::from_str(body).unwrap_or_default())
-            }
-            status => Err(failed(&format!("{} {body}", status.unwrap_or_default()))),
+        let exchange = || -> Result<_, ureq::Error> {
+            let request = Request::builder()
+                .method(method)
+                .uri(format!("http://{}:{}{path}", self.address, *API_PORT))
+                .header(
+                    "authorization",
+                    format!("Basic {}", STANDARD.encode(key.trim())),
+                )
+                .header("content-type", "application/json");
+            let config = Agent::config_builder()
+                .proxy(None)
+                .http_status_as_error(false);
+            let config = config.timeout_global(Some(REQUEST_TIME)).build();
+            let mut response = config.new_agent().run(request.body(body)?)?;
+            Ok((response.status(), response.body_mut().read_to_string()?))
+        };
+        let failed = |why| format!("{method} {path} on {}: {why}", self.name);
+        let (status, body) = exchange().map_err(|error| failed(error.to_string()))?;
+        if !status.is_success() {
+            return Err(failed(format!("{} {body}", status.as_u16())));
         }
+        Ok(serde_json::from_str(&body).unwrap_or_default())
     }
 
     /// Fails if its log has an error or a panic.

@@ -16,6 +16,7 @@ use std::time::Duration;
 use nix::time::{ClockId, clock_gettime};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use scripts_golden::Random;
 use shard_quic::{
     Endpoint, EndpointIdentity, EndpointSettings, Output, QuicClient, QuicKey, StreamId,
 };
@@ -55,20 +56,6 @@ pub static TRUST: LazyLock<Trust> = LazyLock::new(|| {
             .with_no_client_auth(),
     }
 });
-
-/// A seeded pseudorandom generator.
-pub struct Random(pub u64);
-
-impl Random {
-    pub fn below(&mut self, end: u64) -> u64 {
-        // SplitMix64.
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % end
-    }
-}
 
 /// Loss, duplication and delay of the simulated link.
 #[derive(Clone, Debug)]
@@ -174,7 +161,7 @@ impl World {
             client: endpoint(client, 0, 2, false),
             client_address: ([10, 0, 0, 2], 40_000).into(),
             link: Link::default(),
-            random: Random(seed),
+            random: Random::new(seed),
             server_outputs: Vec::new(),
             client_outputs: Vec::new(),
             in_flight: BTreeMap::new(),

@@ -1,7 +1,7 @@
 //! Random device secrets. With 128 bits they cannot be guessed, so they need no slow hash.
 //! An imported password of a device can be guessed, and gets one.
 
-use super::{HashError, HashSettings, Password, hash_password, hex, hex_digest};
+use super::{HashError, HashSettings, Password, hash_password, hex_digest};
 
 /// The start of the salt of a generated secret, whose hash is an ordinary salted SHA-256 digest.
 const MARKER: &str = "generated.";
@@ -37,7 +37,7 @@ impl HashSettings {
         if !self.is_scram() {
             return fast_hash(MARKER, secret, salt);
         }
-        let secret = hex_text(secret);
+        let secret = hex::encode(secret);
         let stored = self.hash(secret.as_bytes(), salt)?;
         Ok((secret, stored))
     }
@@ -86,11 +86,10 @@ impl Password {
 }
 
 fn fast_hash(marker: &str, secret: &[u8], salt: &[u8]) -> Result<(String, Password), HashError> {
-    let (secret, salt) = (hex_text(secret), format!("{marker}{}", hex_text(salt)));
+    let (secret, salt) = (
+        hex::encode(secret),
+        format!("{marker}{}", hex::encode(salt)),
+    );
     let digest = hex_digest("sha256", format!("{salt}{secret}").as_bytes());
     Ok((secret, Password::new(&format!("{FORMAT}{salt}${digest}"))?))
-}
-
-fn hex_text(bytes: &[u8]) -> String {
-    hex(bytes).into_iter().map(char::from).collect()
 }

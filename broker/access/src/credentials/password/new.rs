@@ -5,7 +5,7 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use ring::pbkdf2;
 
 use super::settings::HashSettings;
-use super::{HashError, Kind, Password, hash_password, hex, hex_digest};
+use super::{HashError, Kind, Password, hash_password, hex_digest};
 use crate::credentials::scram::{ScramHash, scram_password};
 
 /// Output length of PBKDF2.
@@ -140,8 +140,7 @@ impl HashSettings {
     fn pbkdf2(self, password: &[u8], salt: &str) -> Result<String, HashError> {
         let mut derived = [0; PBKDF2_BYTES];
         // Parse a dummy hash, to resolve the function exactly as verification will.
-        let blank = hex(&derived).into_iter().map(char::from);
-        let blank = self.password(&blank.collect::<String>(), salt)?;
+        let blank = self.password(&hex::encode(derived), salt)?;
         let Kind::Pbkdf2 {
             function, rounds, ..
         } = Kind::parse(&blank.0)?
@@ -149,7 +148,7 @@ impl HashSettings {
             return Err(HashError::Kind);
         };
         pbkdf2::derive(function, rounds, salt.as_bytes(), password, &mut derived);
-        Ok(hex(&derived).into_iter().map(char::from).collect())
+        Ok(hex::encode(derived))
     }
 }
 
