@@ -42,11 +42,16 @@ pub fn bans(
             let broker = Broker::of(broker, environment);
             broker.and_then(|broker| broker.request("DELETE", &path, "").map(drop))
         }
-        BansCommand::Import { file, broker } => {
+        BansCommand::Import {
+            file,
+            encoding,
+            broker,
+        } => {
             let json = broker.json;
             let broker = Broker::of(broker, environment);
             broker.and_then(|broker| {
-                import(&broker, &ImportFile::read(file, errors)?, json, out, errors)
+                let file = ImportFile::read(file, *encoding)?;
+                import(&broker, &file, json, out, errors)
             })
         }
         BansCommand::List { broker } => {

@@ -1,12 +1,14 @@
 //! `skein connectors`, `skein actions` and `skein sources`.
 
-use std::fs;
 use std::io::{self, Write};
 
 use serde_json::{Map, Value};
 
 use crate::broker::{Broker, CliError, encoded, outcome};
 use crate::{ActionsCommand, BridgeCommand, BridgeFile, BridgesCommand, Outcome, dead_letters};
+
+/// Size limit of settings on standard input. More is refused.
+const INPUT_BYTES_MAX: usize = 128 << 20;
 
 /// Lists, shows, changes or tests connectors, actions or sources.
 ///
@@ -103,15 +105,14 @@ fn settings(BridgeFile { target, file }: &BridgeFile) -> Result<String, CliError
         return Err(CliError::Refused(why));
     };
     let text = if file.as_os_str() == "-" {
-        io::read_to_string(io::stdin())
+        broker_config::text_of(io::stdin(), INPUT_BYTES_MAX)
     } else {
-        fs::read_to_string(file)
+        broker_config::read_text(file)
     };
     let path = file.display();
     let text = text.map_err(|error| CliError::Failed(format!("cannot read {path}: {error}")))?;
-    let mut settings: Map<String, Value> =
-        serde_json::from_str(text.trim_start_matches('\u{feff}'))
-            .map_err(|error| CliError::Refused(format!("{path} is not a JSON object: {error}")))?;
+    let mut settings: Map<String, Value> = serde_json::from_str(&text)
+        .map_err(|error| CliError::Refused(format!("{path} is not a JSON object: {error}")))?;
     settings.insert("type".to_owned(), kind.into());
     settings.insert("name".to_owned(), name.into());
     Ok(Value::Object(settings).to_string())

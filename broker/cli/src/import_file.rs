@@ -4,6 +4,8 @@ use core::fmt::Display;
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
+use wire_text::Encoding;
+
 use crate::broker::CliError;
 
 /// The decoded text of a file to import.
@@ -13,8 +15,8 @@ pub(crate) struct ImportFile<'a> {
 }
 
 impl<'a> ImportFile<'a> {
-    /// Reads the file, and warns if its encoding was guessed.
-    pub(crate) fn read(path: &'a Path, errors: &mut dyn Write) -> Result<Self, CliError> {
+    /// Reads the file in the encoding that `--encoding` names.
+    pub(crate) fn read(path: &'a Path, encoding: Option<Encoding>) -> Result<Self, CliError> {
         crate::emqx::refuse_archive(path)?;
         let name = path.display();
         let refused = |why| CliError::Refused(format!("{name}: {why}"));
@@ -25,10 +27,10 @@ impl<'a> ImportFile<'a> {
                 CliError::Failed(format!("read {name}: {error}"))
             }
         })?;
-        let (text, warnings) = broker_api::import_text(&bytes).map_err(refused)?;
-        let file = Self { path, text };
-        file.warn(warnings, errors)?;
-        Ok(file)
+        let text = encoding.unwrap_or_default().decode(&bytes);
+        let remedy = "or name its encoding, such as `--encoding gbk`";
+        let text = text.map_err(|error| refused(format!("{error}, {remedy}")))?;
+        Ok(Self { path, text })
     }
 
     /// Prefixes a message with the file's path.

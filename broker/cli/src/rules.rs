@@ -70,6 +70,7 @@ mod tests {
     #[test]
     fn translation_prints_rules_and_diagnostics() {
         let command = RulesCommand::Import {
+            encoding: None,
             file: None,
             from: Some(RulesOrigin::Mosquitto),
             dry_run: false,

@@ -61,7 +61,7 @@ A file, an environment variable or a change through the API is refused beyond th
 | uses of `+=` | 100 |
 | substitutions | 1,000, in chains of at most 16, copying at most 4 MiB by a conservative estimate |
 
-Files may have [any common encoding and line ends](file-formats.md). Two kinds of included files must be UTF-8 with LF or
+Files are [UTF-8 or UTF-16, with any line ends](file-formats.md). Two kinds of included files must be UTF-8 with LF or
 CRLF line ends: `.properties` files, and files with substitutions that are included inside an object.
 ";
 

@@ -88,10 +88,10 @@ pub(crate) fn read_file(path: &str) -> Result<String, String> {
         if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
             return Err(io::Error::other("not a regular file of at most 1 MB"));
         }
-        let mut text = String::new();
+        let mut bytes = Vec::new();
         let mut file = File::open(path)?.take(FILE_BYTES_MAX);
-        file.read_to_string(&mut text)?;
-        Ok(text)
+        file.read_to_end(&mut bytes)?;
+        wire_text::decode(&bytes).map_err(io::Error::other)
     };
     read().map_err(|error| format!("cannot read {path}: {error}"))
 }

@@ -60,6 +60,7 @@ impl TryFrom<String> for Pem {
     fn try_from(text: String) -> Result<Self, String> {
         // A damaged key must not be quoted as a path in the error.
         if text.contains("-----") || wire_text::is_inline_pem(&text) {
+            let text = wire_text::decode(text.as_bytes()).map_err(|error| error.to_string())?;
             return Ok(Self { path: None, text });
         }
         Ok(Self {

@@ -108,8 +108,8 @@ pub(crate) fn certificate_with(
     })
 }
 
-/// All certificates of a PEM file, at least one. The file may have any encoding and line ends that
-/// editors save, indentation, and other text around the certificates.
+/// All certificates of a PEM file, at least one. The file is UTF-8 or marked UTF-16. It may have any
+/// line ends, indentation, and other text around the certificates.
 ///
 /// # Errors
 ///
@@ -156,18 +156,13 @@ pub(crate) fn pem_text(
     bytes: &[u8],
     wanted: &'static str,
 ) -> Result<Zeroizing<String>, TlsSettingsError> {
-    let text = wire_text::decode(bytes).or_else(|error| {
-        // PEM is ASCII, so the encoding of the text around it does not matter.
-        let ascii = bytes.iter().copied().filter(|byte| matches!(byte, 1..=127));
-        match wire_text::decode(&Zeroizing::new(ascii.collect::<Vec<_>>())) {
-            Ok(text) if text.contains("-----BEGIN ") => Ok(text),
-            // The tag of an ASN.1 sequence.
-            _ if bytes.starts_with(&[0x30]) => {
-                let reason = "it is DER or PKCS #12: convert it to PEM with `openssl`";
-                Err(unusable(path, wanted, &reason))
-            }
-            _ => Err(unusable(path, wanted, &error)),
+    let text = wire_text::decode(bytes).map_err(|error| {
+        // The tag of an ASN.1 sequence.
+        if bytes.starts_with(&[0x30]) {
+            let reason = "it is DER or PKCS #12: convert it to PEM with `openssl`";
+            return unusable(path, wanted, &reason);
         }
+        unusable(path, wanted, &error)
     });
     let text = Zeroizing::new(text?);
     let text = Zeroizing::new(text.replace('\u{FEFF}', ""));

@@ -1,16 +1,77 @@
 //! Bytes of a text file to a string with `\n` line ends.
 
 use std::fmt;
+use std::str::FromStr;
+
+const NUL: &str = "NUL byte (binary data, UTF-32, or UTF-16 without a byte order mark): save the \
+                   file as UTF-8";
+
+/// The character encoding of a file, by default UTF-8.
+///
+/// It is parsed from a label of the WHATWG Encoding Standard, such as `gbk`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Encoding(&'static encoding_rs::Encoding);
+
+impl Encoding {
+    /// Decodes text in this encoding, or in the one that its byte order mark names.
+    ///
+    /// CRLF and CR become `\n`. A byte order mark is removed from the start of every line, because
+    /// concatenated files have one there. So is the NUL that `MySQL` writes after PEM.
+    ///
+    /// # Errors
+    ///
+    /// If the bytes are invalid in the encoding or contain any other NUL character.
+    pub fn decode(self, bytes: &[u8]) -> Result<String, DecodeError> {
+        let (text, encoding, is_malformed) = self.0.decode(bytes);
+        let text = normalize(&text);
+        let (mark, invalid) = if is_malformed {
+            (char::REPLACEMENT_CHARACTER, Some(Self(encoding)))
+        } else {
+            ('\0', None)
+        };
+        match text.split_once(mark) {
+            Some((valid, _)) => Err(DecodeError {
+                line: valid.split('\n').count(),
+                invalid,
+            }),
+            None => Ok(text),
+        }
+    }
+}
+
+impl Default for Encoding {
+    fn default() -> Self {
+        Self(encoding_rs::UTF_8)
+    }
+}
+
+impl FromStr for Encoding {
+    type Err = String;
+
+    fn from_str(label: &str) -> Result<Self, String> {
+        let known = encoding_rs::Encoding::for_label_no_replacement(label.as_bytes());
+        known.map(Self).ok_or_else(|| {
+            format!("unknown encoding `{label}`: use a label such as gbk, big5 or windows-1252")
+        })
+    }
+}
+
+impl fmt::Display for Encoding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0.name())
+    }
+}
 
 /// Why bytes could not be decoded. Displayed as `line N: cause`; the caller adds the file name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DecodeError {
     line: usize,
-    cause: &'static str,
+    /// The encoding in which the line is invalid; `None` if it has a NUL character.
+    invalid: Option<Encoding>,
 }
 
 impl DecodeError {
-    /// The line of the first invalid byte, counted from 1.
+    /// The first line that has an invalid byte or U+FFFD, which stands for one. Counted from 1.
     #[must_use]
     pub fn line(&self) -> usize {
         self.line
@@ -18,71 +79,29 @@ impl DecodeError {
 
     /// The cause and the remedy, without the line.
     #[must_use]
-    pub fn cause(&self) -> &'static str {
-        self.cause
-    }
-
-    /// An error at the end of `valid`.
-    fn after(valid: &str, cause: &'static str) -> Self {
-        let line = normalize(valid).split('\n').count();
-        Self { line, cause }
+    pub fn cause(&self) -> String {
+        match self.invalid {
+            Some(encoding) => format!("invalid {encoding}: save the file as UTF-8"),
+            None => NUL.to_owned(),
+        }
     }
 }
 
 impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}: {}", self.line, self.cause)
+        write!(f, "line {}: {}", self.line, self.cause())
     }
 }
 
 impl std::error::Error for DecodeError {}
 
-const NOT_UTF8: &str = "invalid UTF-8: save the file as UTF-8";
-const NOT_UTF16: &str = "invalid or truncated UTF-16: save the file as UTF-8";
-const UTF32: &str = "UTF-32 is not supported: save the file as UTF-8";
-const NUL: &str = "NUL byte (binary data, or UTF-16 without a byte order mark): save the file as \
-                   UTF-8 text";
-
 /// Decodes UTF-8 (with or without a byte order mark) or UTF-16 (with one).
-///
-/// CRLF and CR become `\n`. A byte order mark is removed from the start of every line, because
-/// concatenated files have one there.
 ///
 /// # Errors
 ///
-/// If the bytes are in another encoding or contain a NUL character.
+/// As [`Encoding::decode`].
 pub fn decode(bytes: &[u8]) -> Result<String, DecodeError> {
-    let text = match bytes {
-        [0xFF, 0xFE, 0, 0, ..] | [0, 0, 0xFE, 0xFF, ..] => Err(DecodeError::after("", UTF32)),
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => utf8(bytes),
-    }?;
-    match text.split_once('\0') {
-        Some((valid, _)) => Err(DecodeError::after(valid, NUL)),
-        None => Ok(text),
-    }
-}
-
-fn utf8(bytes: &[u8]) -> Result<String, DecodeError> {
-    match bytes.utf8_chunks().next() {
-        None => Ok(String::new()),
-        Some(chunk) if chunk.invalid().is_empty() => Ok(normalize(chunk.valid())),
-        Some(chunk) => Err(DecodeError::after(chunk.valid(), NOT_UTF8)),
-    }
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, DecodeError> {
-    let (pairs, odd) = bytes.as_chunks();
-    let mut text = String::with_capacity(pairs.len());
-    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        text.push(character.map_err(|_| DecodeError::after(&text, NOT_UTF16))?);
-    }
-    if odd.is_empty() {
-        Ok(normalize(&text))
-    } else {
-        Err(DecodeError::after(&text, NOT_UTF16))
-    }
+    Encoding::default().decode(bytes)
 }
 
 fn normalize(text: &str) -> String {
@@ -92,6 +111,7 @@ fn normalize(text: &str) -> String {
         match (previous, character) {
             ('\r', '\n') => {}
             ('\r' | '\n', '\u{FEFF}') => continue,
+            ('\r' | '\n', '\0') if normal.ends_with("-----\n") => {}
             (_, '\r') => normal.push('\n'),
             _ => normal.push(character),
         }
@@ -126,18 +146,45 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_line_and_the_cause() {
-        let cases: [(&[u8], usize, &str); 5] = [
-            (b"a\r\nb\rzo\xEB\n", 3, NOT_UTF8),
-            (b"a\0\n\0", 1, NUL),
-            (b"\xFF\xFEa\0\n\0b", 2, NOT_UTF16),
-            (b"\xFE\xFF\0\n\xD8\0\0a", 2, NOT_UTF16),
-            (b"\xFF\xFE\0\0a\0\0\0", 1, UTF32),
+    fn a_named_encoding_is_used_unless_the_file_has_a_byte_order_mark() {
+        let cases: [(&str, &[u8], &str); 5] = [
+            ("GBK", b"\xB1\xB1\xBE\xA9\r\n", "北京\n"),
+            ("latin1", b"\xB1\xB1\xBE\xA9", "±±¾©"),
+            ("shift_jis", b"\x93\x8C\x8B\x9E", "東京"),
+            ("utf-16le", b"a\0", "a"),
+            ("gbk", "\u{FEFF}北京".as_bytes(), "北京"),
         ];
-        for (bytes, line, cause) in cases {
-            assert_eq!(decode(bytes), Err(DecodeError { line, cause }));
+        for (label, bytes, text) in cases {
+            let encoding: Encoding = label.parse().expect("a known label");
+            assert_eq!(encoding.decode(bytes).as_deref(), Ok(text), "{label}");
         }
-        let shown = decode(b"\n\xFF").map_err(|error| error.to_string());
-        assert_eq!(shown, Err(format!("line 2: {NOT_UTF8}")));
+        assert!("auto".parse::<Encoding>().is_err());
+    }
+
+    #[test]
+    fn a_nul_is_removed_only_after_the_end_of_pem() {
+        let pem = "-----BEGIN A-----\nAA==\n-----END A-----\n";
+        let joined = format!("{pem}\0{pem}\0");
+        assert_eq!(decode(joined.as_bytes()), Ok(pem.repeat(2)));
+        assert!(decode(b"a\n\0").is_err() && decode(b"-----\n\0\0").is_err());
+    }
+
+    #[test]
+    fn an_error_names_the_line_and_the_cause() {
+        let cases: [(&str, &[u8], &str); 7] = [
+            ("utf-8", b"a\r\nb\rzo\xEB\n", "line 3: invalid UTF-8: "),
+            ("utf-8", b"\n\xB1\xB1\xBE\xA9", "line 2: invalid UTF-8: "),
+            ("gbk", b"\xB1\xB1\n\xBE", "line 2: invalid GBK: "),
+            ("utf-8", b"a\0\n\0", "line 1: NUL byte"),
+            ("utf-8", b"\xFF\xFEa\0\n\0b", "line 2: invalid UTF-16LE: "),
+            ("utf-8", b"\xFE\xFF\0\n\xD8\0", "line 2: invalid UTF-16BE: "),
+            ("utf-8", b"\xFF\xFE\0\0a\0\0\0", "line 1: NUL byte"),
+        ];
+        for (label, bytes, start) in cases {
+            let encoding: Encoding = label.parse().expect("a known label");
+            let error = encoding.decode(bytes).expect_err("invalid").to_string();
+            assert!(error.starts_with(start), "{error}");
+            assert!(error.ends_with(": save the file as UTF-8"), "{error}");
+        }
     }
 }

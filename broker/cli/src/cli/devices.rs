@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand};
+use wire_text::Encoding;
 
 use super::BrokerArguments;
 
@@ -60,6 +61,9 @@ pub struct EnrolArguments {
     /// File with one device ID per line
     #[arg(long, value_name = "FILE")]
     pub names: Option<PathBuf>,
+    /// Character encoding of a file without a byte order mark, such as gbk; default: utf-8
+    #[arg(long, value_name = "LABEL", conflicts_with_all = ["ids", "count"])]
+    pub encoding: Option<Encoding>,
     /// Number of devices, which are named by the prefix and a number
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub count: Option<u32>,
@@ -90,6 +94,9 @@ pub struct RemoveArguments {
     /// File with one device ID per line
     #[arg(long, value_name = "FILE")]
     pub names: Option<PathBuf>,
+    /// Character encoding of a file without a byte order mark, such as gbk; default: utf-8
+    #[arg(long, value_name = "LABEL", conflicts_with_all = ["ids", "prefix", "tenant"])]
+    pub encoding: Option<Encoding>,
     /// All enrolled devices whose ID starts with this text
     #[arg(long)]
     pub prefix: Option<String>,

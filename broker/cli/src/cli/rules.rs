@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
+use wire_text::Encoding;
 
 use super::BrokerArguments;
 
@@ -53,6 +54,9 @@ pub enum RulesCommand {
         /// File to import
         #[arg(required_unless_present = "from", conflicts_with = "from")]
         file: Option<PathBuf>,
+        /// Character encoding of a file without a byte order mark, such as gbk; default: utf-8
+        #[arg(long, value_name = "LABEL", conflicts_with = "from")]
+        encoding: Option<Encoding>,
         /// Translate the ACL file of another broker from standard input, with a warning for each rule whose meaning differs; exit
         /// code 1 if one is not understood
         #[arg(long, value_enum)]

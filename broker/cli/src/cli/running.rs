@@ -4,6 +4,7 @@ use core::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use wire_text::Encoding;
 
 /// Locates the API of a running broker, on this machine or by its URL.
 #[derive(Args, Clone, Debug, Default)]
@@ -202,6 +203,9 @@ pub enum BansCommand {
     Import {
         /// File to import
         file: PathBuf,
+        /// Character encoding of a file without a byte order mark, such as gbk; default: utf-8
+        #[arg(long, value_name = "LABEL")]
+        encoding: Option<Encoding>,
         /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
+use wire_text::Encoding;
 
 use super::BrokerArguments;
 
@@ -49,6 +50,9 @@ pub enum UsersCommand {
         /// File with one user name per line
         #[arg(long, value_name = "FILE", required_unless_present = "count", conflicts_with_all = ["count", "prefix"])]
         names: Option<PathBuf>,
+        /// Character encoding of a file without a byte order mark, such as gbk; default: utf-8
+        #[arg(long, value_name = "LABEL", conflicts_with = "count")]
+        encoding: Option<Encoding>,
         /// Number of users, which are named by the prefix and a number from 1
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
         count: Option<u32>,
@@ -78,6 +82,9 @@ pub enum UsersCommand {
     Import {
         /// File to import
         file: PathBuf,
+        /// Character encoding of a file without a byte order mark, such as gbk; default: utf-8
+        #[arg(long, value_name = "LABEL")]
+        encoding: Option<Encoding>,
         /// Enrol the users as devices, each bound to the client ID of the same name; needs plain passwords
         #[arg(long, conflicts_with_all = ["hash_function", "salt_position"])]
         devices: bool,

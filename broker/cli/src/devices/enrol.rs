@@ -28,8 +28,8 @@ pub(super) fn enrol(
         numbers
             .map(|number| format!("{}{number}", arguments.prefix))
             .collect()
-    } else if arguments.names.is_some() {
-        names(arguments.names.as_deref(), "", 0, errors)?
+    } else if let Some(file) = &arguments.names {
+        names(file, arguments.encoding, errors)?
     } else {
         arguments.ids.clone()
     };

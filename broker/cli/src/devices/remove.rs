@@ -73,7 +73,7 @@ pub(super) fn remove(
 
 fn requests(arguments: &RemoveArguments, errors: &mut dyn Write) -> Result<Vec<Value>, CliError> {
     let ids = match &arguments.names {
-        Some(file) => names(Some(file), "", 0, errors)?,
+        Some(file) => names(file, arguments.encoding, errors)?,
         None => arguments.ids.clone(),
     };
     let (prefix, tenant, retained) = (&arguments.prefix, &arguments.tenant, &arguments.retained);

@@ -76,13 +76,15 @@ pub(super) fn rules(
         }
         RulesCommand::Import {
             file: Some(file),
+            encoding,
             dry_run,
             broker,
             ..
         } => {
             let json = broker.json;
             let broker = Broker::of(broker, environment)?;
-            let response = import(&broker, &ImportFile::read(file, errors)?, *dry_run, errors)?;
+            let file = ImportFile::read(file, *encoding)?;
+            let response = import(&broker, &file, *dry_run, errors)?;
             print_summary(&response, (*dry_run, json), out)
         }
         // Translation is offline, and handled by the caller.

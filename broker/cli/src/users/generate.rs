@@ -5,25 +5,20 @@ use std::path::Path;
 
 use broker_access::table_record;
 use serde_json::{Value, json};
+use wire_text::Encoding;
 
 use super::name_list::NameList;
 use super::running::{CHUNK, PATH};
 use crate::broker::{Broker, CliError};
 use crate::import_file::ImportFile;
 
-/// The names in the file at `path`, or else `count` numbered ones.
+/// The names in a file.
 pub(crate) fn names(
-    path: Option<&Path>,
-    prefix: &str,
-    count: u32,
+    path: &Path,
+    encoding: Option<Encoding>,
     errors: &mut dyn Write,
 ) -> Result<Vec<String>, CliError> {
-    let Some(path) = path else {
-        return Ok((1..=count)
-            .map(|number| format!("{prefix}{number}"))
-            .collect());
-    };
-    let file = ImportFile::read(path, errors)?;
+    let file = ImportFile::read(path, encoding)?;
     let list = NameList::parse(&file.text).map_err(|why| file.refused(why))?;
     file.warn(list.warning, errors)?;
     Ok(list.names)

@@ -66,17 +66,23 @@ pub(super) fn users(
         }
         UsersCommand::Generate {
             names,
+            encoding,
             count,
             prefix,
             replace,
             broker,
         } => {
-            let names = generate::names(names.as_deref(), prefix, count.unwrap_or(0), progress)?;
+            let numbered = |number| format!("{prefix}{number}");
+            let names = match names {
+                Some(file) => generate::names(file, *encoding, progress)?,
+                None => (1..=count.unwrap_or(0)).map(numbered).collect(),
+            };
             let options = (*replace, broker.json);
             generate::generate(&Broker::of(broker, environment)?, &names, options, out)
         }
         UsersCommand::Import {
             file,
+            encoding,
             devices,
             hash_function,
             salt_position,
@@ -84,14 +90,8 @@ pub(super) fn users(
         } => {
             let broker = Broker::of(broker, environment)?;
             let digests = [hash_function.as_deref(), salt_position.as_deref()];
-            import(
-                &broker,
-                &ImportFile::read(file, progress)?,
-                digests,
-                *devices,
-                out,
-                progress,
-            )
+            let file = ImportFile::read(file, *encoding)?;
+            import(&broker, &file, digests, *devices, out, progress)
         }
         UsersCommand::List { broker } => list(&Broker::of(broker, environment)?, broker.json, out),
         // Hashing is offline, and handled by the caller.

@@ -155,7 +155,7 @@ test("a database that refuses the password is never shown as connected", async (
   await expect(page.getByRole("dialog")).toContainText("password authentication failed");
 });
 
-test("an import reads GBK but not Latin-1, and asks before it replaces a user", async ({ page, broker }) => {
+test("an import reads GBK only if told so, and asks before it replaces a user", async ({ page, broker }) => {
   await broker.api("POST", "/authentication", { mechanism: "password_based", backend: "built_in_database" });
   await broker.api("POST", "/authentication/password_based:built_in_database/users", {
     user_id: "alice",
@@ -167,10 +167,10 @@ test("an import reads GBK but not Latin-1, and asks before it replaces a user", 
     page.locator("input[type=file]").setInputFiles({ name: "users.csv", mimeType: "text/csv", buffer });
   await choose(Buffer.from("user_id,password\n\xb1\xb1\xbe\xa9,x\n", "latin1"));
   await button(page, "Preview").click();
-  await answer(page, "Import", /New users: 1北京.*read as GBK/, "Cancel");
-  await choose(Buffer.from("user_id,password\nMüller,x\n", "latin1"));
+  await expect(page.getByText(/line 2: invalid UTF-8.*name its `?encoding/)).toBeVisible();
+  await page.getByLabel("File encoding").fill("gbk");
   await button(page, "Preview").click();
-  await expect(page.getByText("line 2: invalid UTF-8")).toBeVisible();
+  await answer(page, "Import", "New users: 1北京", "Cancel");
   await choose(Buffer.from("\ufeffuser_id,password\nalice,new\n北京,x\n", "utf16le"));
   await button(page, "Preview").click();
   await answer(page, "Import", "New users: 1北京Replaced users: 1alice", "Cancel");

@@ -4,8 +4,9 @@ import { answer, button, open, test } from "./fixtures";
 const USERS = "/authentication/password_based:built_in_database/users";
 const DATABASE = { backend: "built_in_database", password_hash_algorithm: { name: "bcrypt", salt_rounds: 5 } };
 
-async function preview(page: Page, buffer: Buffer) {
+async function preview(page: Page, buffer: Buffer, encoding = "") {
   await button(page, "Import").click();
+  await page.getByLabel("File encoding").fill(encoding);
   await page.locator("input[type=file]").setInputFiles({ name: "import.csv", mimeType: "text/csv", buffer });
   await button(page, "Preview").click();
 }
@@ -45,8 +46,8 @@ test("factory passwords are imported on the Devices page of an empty broker", as
 test("bans and ACL rules are imported after a preview", async ({ page, broker }) => {
   await open(page, broker, "/bans");
   const bans = "as,who,until\nclientid,\xb1\xb1\xbe\xa9,4102444800\nclientid,old,2020/3/4 12:00\n";
-  await preview(page, Buffer.from(bans, "latin1"));
-  await answer(page, "Import", /Bans: 1Client ID 北京.*read as GBK.*`old` ended at 2020-03-04T12:00:00Z/s);
+  await preview(page, Buffer.from(bans, "latin1"), "gbk");
+  await answer(page, "Import", /Bans: 1Client ID 北京.*`old` ended at 2020-03-04T12:00:00Z/s);
   await expect(page.getByRole("cell", { name: "北京" })).toBeVisible();
   expect((await broker.api("GET", "/banned")).data).toMatchObject([{ until: "2100-01-01T00:00:00Z" }]);
 

@@ -8,8 +8,10 @@ from datetime import datetime
 import pytest
 
 from bridges import ok
-from broker import binary
+from broker import HOST, binary, free_port
+from test_accounts import add_user, request
 from test_api import api, run
+from transports import certificates
 
 pytestmark = pytest.mark.skein
 BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, BANNED = 0x86, 0x87, 0x8A
@@ -64,7 +66,7 @@ def test_tables_are_imported_as_spreadsheets_save_them(start, saved):
     for kind, table, said in [
         ("users", "Users;\nUser_ID;Password\nalice;pw\n;\n", "1 users\n"),
         (
-            "rules",
+            "acl",
             "Username\tPermission\tAction\tTopic\nalice\tAllow\tall\ta\n",
             "1 rules: 1 added, 0 removed\n",
         ),
@@ -83,28 +85,88 @@ def test_an_unusable_import_names_the_file_and_changes_nothing(start):
         ("users", late, "line 1501: "),
         ("users", b"user_id,password\nzo\xeb,x\n", "line 2: invalid UTF-8"),
         ("users", "user_id,password\n", "no users found"),
-        ("rules", "# nothing\n", "no rules found"),
-        ("rules", "permission,action,topic\n", "no rules found"),
-        ("rules", '[{"username": null, "rules": []}]', "line 1: `username` or `clientid` is null"),
+        ("acl", "# nothing\n", "no rules found"),
+        ("acl", "permission,action,topic\n", "no rules found"),
+        ("acl", '[{"username": null, "rules": []}]', "line 1: `username` or `clientid` is null"),
         ("bans", "as,who\n,\n", "no bans found"),
     ]:
         ran = imported(broker, kind, content)
         assert ran.returncode == 1 and f"import.csv: {cause}" in ran.stderr, ran
-    assert run(broker, "users", "list") == run(broker, "rules", "list") == ""
+    assert run(broker, "users", "list") == run(broker, "acl", "list") == ""
 
 
-def test_gbk_is_imported_with_a_warning(start):
+def test_gbk_is_imported_only_if_it_is_named(start):
     broker = start(BUILT_IN)
     for kind, table in [
         ("users", "user_id,password\n北京,密码\n"),
-        ("rules", "username,permission,action,topic\n北京,allow,all,温度\n"),
+        ("acl", "username,permission,action,topic\n北京,allow,all,温度\n"),
         ("bans", "as,who\nclientid,丢失\n"),
     ]:
         ran = imported(broker, kind, table.encode("gbk"))
-        assert ran.returncode == 0 and "line 2: the file is not UTF-8 and is read as GBK" in ran.stderr, ran
+        assert ran.returncode == 1 and "line 2: invalid UTF-8" in ran.stderr and "--encoding gbk" in ran.stderr, ran
+        ran = imported(broker, kind, table.encode("gbk"), "--encoding", "gbk")
+        assert (ran.returncode, ran.stderr) == (0, ""), ran
     login = {"user": "北京", "password": "密码".encode()}
     assert broker.client("a", **login).subscribe(("温度", 0)).codes[0] == 0
     broker.dial().connect("丢失", code=BANNED, **login)
+
+
+def test_a_list_of_names_is_read_in_the_named_encoding(start):
+    broker = start(BUILT_IN)
+    (broker.folder / "names.txt").write_bytes("Müller\n".encode("cp1252"))
+    names = ["--names", "names.txt", "--config", str(broker.config_file())]
+    for command in ["users generate", "devices enrol --replace", "devices remove --yes"]:
+        ran = broker.cli(*command.split(), *names)
+        assert ran.returncode == 1 and "line 1: invalid UTF-8" in ran.stderr and "--encoding" in ran.stderr, ran
+        ran = broker.cli(*command.split(), *names, "--encoding", "windows-1252")
+        assert ran.returncode == 0, ran
+        assert ("Müller" in run(broker, "users", "list")) == ("remove" not in command)
+
+
+def test_the_api_reads_a_file_in_the_named_encoding(start):
+    broker = start(BUILT_IN)
+    login = {"Authorization": f"Bearer {add_user(broker, 'root')}"}
+    database, users = "/authentication/password_based:built_in_database", "user_id,password\n北京,x\n"
+    form = f'--b\r\nContent-Disposition: form-data; name="f"; filename="u.csv"\r\n\r\n{users}\r\n--b--\r\n'
+    rules = "username,permission,action,topic\n北京,allow,all,温度\n"
+    for path, kind, text, expected in [
+        (f"{database}/import_users/preview", "text/csv", users, "北京"),
+        (f"{database}/import_users", "multipart/form-data; boundary=b", form, '"success":1'),
+        ("/authorization/sources/built_in_database/import_rules", "text/csv", rules, '"added":1'),
+        ("/banned/preview", "text/csv", "as,who\nclientid,丢失\n", "丢失"),
+    ]:
+        for query, code, said in [
+            ("", 400, "line 2: invalid UTF-8: save the file as UTF-8, or name its `encoding`"),
+            ("?encoding=auto", 400, "unknown encoding `auto`"),
+            ("?encoding=gbk", 200, expected),
+        ]:
+            headers = login | {"Content-Type": kind}
+            status, _, answer = request(broker, "POST", f"/api/v5{path}{query}", text.encode("gbk"), headers)
+            assert status == code and said in answer.decode(), (path, query, answer)
+    assert broker.client("a", user="北京", password=b"x").subscribe(("温度", 0)).codes[0] == 0
+
+
+def test_a_pem_file_loads_with_the_nul_that_mysql_appends_but_not_in_latin_1(broker, tmp_path):
+    broker.expect_log("backend_down|bridge_down|config_refused")
+    pem, file = (certificates() / "ca.pem").read_text() + "\0", tmp_path / "ca.pem"
+    tls = {"cacertfile": str(file)}
+    for name, source in [("certfile", "server.pem"), ("keyfile", "server.key")]:
+        (tmp_path / name).write_bytes((certificates() / source).read_bytes() + b"\0")
+        tls[name] = str(tmp_path / name)
+    url = f"https://{HOST}:{free_port()}/"
+    changes = [
+        {"authentication": [{"backend": "http", "http": {"url": url} | tls}]},
+        {"connectors.http.c": {"url": url, "ssl": tls}},
+    ]
+    file.write_bytes(b"# Z\xfcrich\n" + pem.encode())
+    for change in changes:
+        status, problem = api(broker, "PUT", "/configs", change)
+        assert status == 409 and "line 1: invalid UTF-8: save the file as UTF-8" in problem["message"]
+    file.write_text(pem * 2)
+    for change in [*changes, {"connectors.http.inline": {"url": url, "ssl": {"cacertfile": pem * 2}}}]:
+        ok(broker, "PUT", "/configs", change)
+    rows = [row for row in ok(broker, "GET", "/config/certificates")["data"] if row["key"].endswith("cacertfile")]
+    assert [len(row["certificates"]) for row in rows] == [2, 2, 2]
 
 
 def test_an_entry_that_would_miss_its_purpose_gets_a_warning(start):
@@ -115,9 +177,9 @@ def test_an_entry_that_would_miss_its_purpose_gets_a_warning(start):
         ("users", "sensor:$plain$1\n", "the device `sensor` becomes an ordinary user"),
         ("users", "a:$plain$1\nb:$plain$2\na:$plain$3\n", "`a` is a duplicate"),
         ("users", "password,user_id\npw ,a\n", "line 2: `password` starts or ends with a space"),
-        ("rules", rules + "bob ,a,deny,all\n", "does not match `bob`"),
-        ("rules", rules + '"bob\u00a0",a,deny,all\n', "does not match `bob`"),
-        ("rules", rules + 'bob,"a ",deny,all\n', "does not match `a`"),
+        ("acl", rules + "bob ,a,deny,all\n", "does not match `bob`"),
+        ("acl", rules + '"bob\u00a0",a,deny,all\n', "does not match `bob`"),
+        ("acl", rules + 'bob,"a ",deny,all\n', "does not match `a`"),
         ("bans", '{"as": "username", "who": "bob "}', "does not match `bob`"),
         ("bans", "as,who,until\nclientid,c,\nclientid,c,1h\n", "`c` is a duplicate"),
         ("bans", "as,who,until\nclientid,c,46450\n", "`c` ended at 1970"),
@@ -172,7 +234,7 @@ def test_the_usual_spellings_of_a_time_are_read_everywhere(idle):
 
 
 def test_an_ignored_column_gets_a_warning(start):
-    ran = imported(start(BUILT_IN), "rules", "username,permission,action,topic,notes\nu,allow,all,a,north\n")
+    ran = imported(start(BUILT_IN), "acl", "username,permission,action,topic,notes\nu,allow,all,a,north\n")
     warning = "skein: warning: import.csv: line 1: the unknown column `notes` is ignored\n"
     assert (ran.returncode, ran.stderr) == (0, warning)
 
@@ -191,8 +253,8 @@ def test_the_import_of_bare_digests_says_what_it_assumed_and_takes_flags(start):
 def test_exports_hold_no_formulas_and_imports_restore_the_names(start):
     broker, other = start(BUILT_IN), start(BUILT_IN)
     assert imported(broker, "users", "=1+1:$plain$x\n'@a:$plain$x\n").returncode == 0
-    run(broker, "rules", "add", "allow user =1+1 subscribe +/status")
-    for kind, cells in [("users", {"'=1+1", "''@a"}), ("rules", {"'=1+1", "'+/status"})]:
+    run(broker, "acl", "add", "allow user =1+1 subscribe +/status")
+    for kind, cells in [("users", {"'=1+1", "''@a"}), ("acl", {"'=1+1", "'+/status"})]:
         table = run(broker, kind, "export", "--csv")
         assert cells <= set(table.replace("\n", ",").split(","))
         assert imported(other, kind, table).returncode == 0
@@ -201,7 +263,7 @@ def test_exports_hold_no_formulas_and_imports_restore_the_names(start):
 
 def test_a_translated_rule_denies_what_the_original_did(idle):
     original = SAVED["bom"]('{deny, all, subscribe, ["eq a/#"]}.\n{allow, all}.\n')
-    command = [binary(), "rules", "import", "--from", "emqx"]
+    command = [binary(), "acl", "import", "--from", "emqx"]
     ran = subprocess.run(command, input=original, capture_output=True, check=True, timeout=20)
     assert ran.stderr == b""
     (idle.folder / "acl").write_bytes(ran.stdout)

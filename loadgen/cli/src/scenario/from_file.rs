@@ -15,12 +15,13 @@ pub(super) fn from_file(of: &FileArguments) -> anyhow::Result<Plan> {
     let text = if let Some(text) = built_in::find(&of.file) {
         text
     } else {
-        read = std::fs::read_to_string(&of.file).with_context(|| {
+        let bytes = std::fs::read(&of.file).with_context(|| {
             format!(
                 "read scenario {}, a file or a name of `loadgen list`",
                 of.file
             )
         })?;
+        read = wire_text::decode(&bytes).with_context(|| format!("scenario {}", of.file))?;
         &read
     };
     let file_transport = file::transport(text).with_context(|| format!("scenario {}", of.file))?;

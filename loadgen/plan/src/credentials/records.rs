@@ -31,39 +31,17 @@ pub(super) struct Record {
 }
 
 pub(super) fn read(content: &[u8]) -> Result<Vec<Record>, CredentialsError> {
-    let text = decode(content)?.replace("\r\n", "\n");
-    let lines = (1..).zip(text.split(['\n', '\r']));
-    let lines = lines.map(|(line, text)| (line, text.trim_start_matches('\u{feff}')));
+    let text = wire_text::decode(content).map_err(|error| CredentialsError::Line {
+        line: error.line(),
+        rule: "the text is not Unicode, or has a NUL byte: save the file as UTF-8",
+    })?;
+    let lines = (1..).zip(text.lines());
     let lines = lines.filter(|(_, text)| !text.trim().is_empty());
     let lines = lines.collect::<Vec<_>>();
     if lines.first().is_some_and(|(_, text)| text.starts_with('{')) {
         return lines.into_iter().map(json_record).collect();
     }
     table(&lines)
-}
-
-/// Decodes UTF-8, or UTF-16 with a byte order mark, which is what PowerShell's `>` writes.
-fn decode(content: &[u8]) -> Result<String, CredentialsError> {
-    let invalid = |line| CredentialsError::Line {
-        line,
-        rule: "the text is not Unicode: save the file as UTF-8",
-    };
-    let unit: fn([u8; 2]) -> u16 = match content {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => {
-            return str::from_utf8(content).map(str::to_owned).map_err(|error| {
-                let before = &content[..error.valid_up_to()];
-                invalid(before.split(|byte| *byte == b'\n').count())
-            });
-        }
-    };
-    let mut text = String::new();
-    for letter in char::decode_utf16(content.as_chunks().0.iter().copied().map(unit)) {
-        let letter = letter.map_err(|_| invalid(text.split('\n').count()))?;
-        text.push(letter);
-    }
-    Ok(text)
 }
 
 fn json_record((line, text): (usize, &str)) -> Result<Record, CredentialsError> {

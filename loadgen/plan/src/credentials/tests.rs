@@ -68,7 +68,10 @@ fn an_error_names_its_line_and_quotes_nothing() {
         (b"user,password\nhunter2", "line 2: the password is empty"),
         (b"user,password\n,hunter2", "line 2: the user name is empty"),
         (b"user,password\na,hunter2\xe9", "line 2: the text is not"),
-        (b"user,password\na\0,hunter2", "line 2: a value contains"),
+        (
+            br#"{"user":"a\u0000","password":"hunter2"}"#,
+            "line 1: a value contains",
+        ),
         (
             b"user,password\n3.52099E+14,hunter2",
             "line 2: a spreadsheet",

@@ -24,9 +24,11 @@ const TEXT: [Save; 6] = [
 ];
 
 /// Variants of PEM.
-const PEM: [Save; 5] = [
+const PEM: [Save; 6] = [
     |text| format!("\n{text}").replace('\n', "\n    ").into(),
-    |text| [b"friendlyName: Z\xfcrich\n", text.as_bytes(), b"\0"].concat(),
+    |text| format!("friendlyName: Zürich\n{text}").into(),
+    // As MySQL writes them, also concatenated.
+    |text| format!("{text}\0").replace("\n-----B", "\n\0-----B").into(),
     |text| text.replace("-----BEGIN", "\u{feff}-----BEGIN").into(),
     |text| text.replace("-\n-----BEGIN", "------BEGIN").into(),
     |text| text.trim_end().into(),
@@ -82,12 +84,13 @@ fn a_file_that_cannot_be_used_is_refused_with_the_cause() {
     let chain = fs::read_to_string(&own.chain).unwrap();
     let der = read_certificates(&own.chain).unwrap()[0].to_vec();
     let reversed = [authority.pem(), &chain].concat();
+    let latin = [b"#\nfriendlyName: Z\xfcrich\n", chain.as_bytes()].concat();
     let weak = Rsa::generate(1024).unwrap().private_key_to_pem().unwrap();
     for (path, content, cause) in [
         (&own.chain, &der[..], "it is DER or PKCS #12"),
         (&own.chain, reversed.as_bytes(), "must come first"),
         (&own.chain, b"# nothing yet\n", "there is none in PEM"),
-        (&own.chain, b"\n\xfc", "line 2: invalid UTF-8"),
+        (&own.chain, &latin, "line 2: invalid UTF-8: save the file"),
         (&own.key, chain.as_bytes(), "there is none in PEM"),
         (&own.key, &weak, "RSA with 2048 to 4096 bits"),
     ] {

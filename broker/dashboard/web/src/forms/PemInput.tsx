@@ -35,8 +35,13 @@ export function PemInput({
     if (!file) return;
     const text = await readText(file).catch(() => "");
     reset.current?.();
-    if (text.includes("-----BEGIN ")) set(text);
-    else notify(t("This file is not in PEM format. Convert DER and PKCS #12 with openssl."), true);
+    // MySQL ends its PEM files with a NUL byte.
+    if (text.includes("-----BEGIN ")) set(text.replaceAll("\0", ""));
+    else
+      notify(
+        t("This file is not PEM text in UTF-8. Save it as UTF-8, or convert DER and PKCS #12 with openssl."),
+        true,
+      );
   }
   return (
     <div className="pem stack wide">

@@ -7,6 +7,6 @@ export async function readText(file: Blob): Promise<string> {
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes);
   } catch {
-    throw new Error(t("This file is not UTF-8 text. Convert it, and choose it again."));
+    throw new Error(t("This file is not UTF-8 text. Save it as UTF-8, and choose it again."));
   }
 }

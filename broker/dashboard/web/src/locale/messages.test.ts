@@ -48,7 +48,8 @@ test("every message that an API error is constructed with has a translation", ()
 
 test("every translation has its message in the broker, and keeps its arguments", () => {
   const crates = ["access", "api", "config", "connectors", "control", "net", "plugins", "server", "values"];
-  const known = new Set(crates.flatMap((name) => literals(`${name}/src`)).map(({ text }) => text));
+  const all = [...crates.flatMap((name) => literals(`${name}/src`)), ...literals("../wire/text/src/decode.rs")];
+  const known = new Set(all.map(({ text }) => text));
   expect(Object.keys(zh).filter((format) => !known.has(format))).toEqual([]);
   for (const [format, chinese] of Object.entries(zh))
     expect(chinese.match(/(?<=\{)\d/g)?.sort(), format).toEqual(
@@ -62,5 +63,8 @@ test("nested sentences are translated, but names and the text of third parties a
   );
   expect(translate("there is no action `source`")).toBe("动作 `source` 不存在");
   expect(translate("`url` is required")).toBe("`url` 为必填项");
+  expect(translate("line 2: invalid UTF-8: save the file as UTF-8, or name its `encoding`, such as gbk")).toBe(
+    "第 2 行：不是有效的 UTF-8 文本：请将文件另存为 UTF-8，或指定文件编码（`encoding`），例如 gbk",
+  );
   expect(translate("ERROR: cannot cast from text to integer")).toBeUndefined();
 });

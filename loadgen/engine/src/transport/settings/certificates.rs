@@ -1,8 +1,8 @@
 //! Trust anchors, certificate verification and client certificates.
 
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::{fs, io};
 
 use loadgen_plan::{Identity, Tls, TlsVersion};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -133,11 +133,10 @@ fn read_all(
     read().map_err(|error| read_error(what, path, error))
 }
 
-/// The content of a PEM file, without the byte order mark that Windows editors add.
+/// The content of a PEM file as UTF-8.
 fn read_pem(path: &Path) -> Result<Vec<u8>, pem::Error> {
-    let content = fs::read(path).map_err(pem::Error::Io)?;
-    let text = content.strip_prefix("\u{feff}".as_bytes());
-    Ok(text.unwrap_or(&content).to_vec())
+    let text = fs::read(path).and_then(|it| wire_text::decode(&it).map_err(io::Error::other));
+    text.map(String::into_bytes).map_err(pem::Error::Io)
 }
 
 fn read_error(what: &'static str, path: &Path, mut error: pem::Error) -> TransportError {

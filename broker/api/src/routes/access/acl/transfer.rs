@@ -46,6 +46,8 @@ pub(crate) struct ImportQuery {
     /// Validate and report the result without changing anything
     #[serde(default)]
     dry_run: bool,
+    /// Character encoding of a file without a byte order mark, such as `gbk`; default: `utf-8`
+    encoding: Option<String>,
 }
 
 /// The result of an import of ACL rules
@@ -112,8 +114,8 @@ impl<S: Send + Sync> FromRequest<S> for UploadedFile {
 
 impl UploadedFile {
     /// Returns the rule lists, the number of rules, and warnings.
-    fn read(self) -> Result<(RuleTexts, usize, Vec<String>), String> {
-        let (text, mut warnings) = import_text(&self.bytes)?;
+    fn read(self, encoding: Option<&str>) -> Result<(RuleTexts, usize, Vec<String>), String> {
+        let text = import_text(&self.bytes, encoding)?;
         drop(self.bytes);
         let mut texts = RuleTexts::default();
         // In groups, so that the audit entry names the owners before their rules.
@@ -125,7 +127,7 @@ impl UploadedFile {
             })
         };
         let (mut group, mut weight, mut total) = (ManyRules(Vec::new()), 0, 0);
-        warnings.extend(read(self.format, &text, &mut |own| {
+        let warnings = read(self.format, &text, &mut |own| {
             let (_, _, rules) = own.read()?;
             total += rules.len();
             weight += 1 + rules.iter().map(DynamicRule::weight).sum::<usize>();
@@ -135,7 +137,7 @@ impl UploadedFile {
             }
             weight = 0;
             convert(&mut group)
-        })?);
+        })?;
         convert(&mut group)?;
         if self.format == FileFormat::Csv && total == 0 {
             return Err("no rules found below the header".to_owned());
@@ -193,8 +195,8 @@ pub(crate) async fn import_rules(
     file: UploadedFile,
 ) -> Result<Json<ImportedRules>, Problem> {
     let rules = rules(&broker).await?;
-    let (lists, total, warnings) =
-        run_blocking(move || file.read().map_err(Problem::bad_request)).await?;
+    let read = move || file.read(query.encoding.as_deref());
+    let (lists, total, warnings) = run_blocking(|| read().map_err(Problem::bad_request)).await?;
     let on_existing = query.existing.map_or(OnExisting::Replace, OnExisting::from);
     let difference = if query.dry_run {
         run_blocking(move || rules.dry_run(lists, on_existing).map_err(Problem::from)).await?

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use wire_text::WrittenTime;
 
 use super::BanView;
-use crate::request::import_file::{FileBody, import_text};
+use crate::request::import_file::{EncodingQuery, FileBody, import_text};
 use crate::request::{Problem, run_blocking, time};
 
 /// Number of bans per request of an import.
@@ -158,16 +158,16 @@ declare!(preview_bans: access = Administrator, scope = Connections, cluster = Lo
 /// Read a file of bans, without adding them
 ///
 /// The body is a CSV or JSON file, as `skein bans import` takes it.
-#[utoipa::path(post, path = "/banned/preview", tag = "Bans", request_body(content = String, content_type = "application/octet-stream"), responses((status = 200, body = BanFile)))]
-pub(crate) async fn preview_bans(FileBody(bytes): FileBody) -> Result<Json<BanFile>, Problem> {
+#[utoipa::path(post, path = "/banned/preview", tag = "Bans", params(EncodingQuery), request_body(content = String, content_type = "application/octet-stream"), responses((status = 200, body = BanFile)))]
+pub(crate) async fn preview_bans(body: FileBody) -> Result<Json<BanFile>, Problem> {
     run_blocking(move || {
-        let (text, mut warnings) = import_text(&bytes).map_err(Problem::bad_request)?;
+        let text = import_text(&body.bytes, body.encoding.as_deref());
+        let text = text.map_err(Problem::bad_request)?;
         let file = BanFile::parse(&text).map_err(|error| Problem::bad_request(error.message))?;
         if file.total == 0 {
             return Err(Problem::bad_request("the file has no bans"));
         }
-        warnings.extend(file.warnings);
-        Ok(Json(BanFile { warnings, ..file }))
+        Ok(Json(file))
     })
     .await
 }

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use utoipa::{IntoParams, ToSchema};
 
 use super::{AUTHENTICATOR, read_error, upload, user, users, write_error};
-use crate::request::import_file::FileBody;
+use crate::request::import_file::{EncodingQuery, FileBody};
 use crate::request::{
     AuditNames, Audited, Body, Parameters, PathParams, Problem, Subjects, run_blocking,
 };
@@ -168,7 +168,7 @@ impl<S: Send + Sync> FromRequest<S> for ImportedUsers {
                 .and_then(|Body(users)| Self::new(users, Vec::new()));
         }
         let subjects = request.extensions().get::<Subjects>().cloned();
-        let FileBody(body) = FileBody::from_request(request, state).await?;
+        let body = FileBody::from_request(request, state).await?;
         let users = run_blocking(move || upload::users(&kind, &body)).await?;
         subjects.unwrap_or_default().record(&users.records);
         Ok(users)
@@ -287,7 +287,7 @@ declare!(import_users: access = Administrator, scope = AccessControl, cluster = 
 ///
 /// Existing users are replaced. A request may have 10000 users. A plain password takes 20 ms or more with the default hash. The
 /// body may also be a `multipart/form-data` upload of a CSV or JSON file.
-#[utoipa::path(post, path = "/authentication/{id}/import_users", tag = "Users", params(("id" = String, Path,), DigestQuery, ImportOptions), request_body = [ImportRecord], responses((status = 200, body = Imported)))]
+#[utoipa::path(post, path = "/authentication/{id}/import_users", tag = "Users", params(("id" = String, Path,), DigestQuery, ImportOptions, EncodingQuery), request_body = [ImportRecord], responses((status = 200, body = Imported)))]
 pub(crate) async fn import_users(
     context: Context,
     PathParams(id): PathParams,
@@ -381,13 +381,13 @@ declare!(preview_users: access = Administrator, scope = AccessControl, cluster =
 /// Read a file of users, without importing them
 ///
 /// The body is a file as `skein users import` takes it. The response repeats its passwords, so that the caller can import them in batches.
-#[utoipa::path(post, path = "/authentication/{id}/import_users/preview", tag = "Users", params(("id" = String, Path,), DigestQuery, ImportOptions), request_body(content = String, content_type = "application/octet-stream"), responses((status = 200, body = UserFile)))]
+#[utoipa::path(post, path = "/authentication/{id}/import_users/preview", tag = "Users", params(("id" = String, Path,), DigestQuery, ImportOptions, EncodingQuery), request_body(content = String, content_type = "application/octet-stream"), responses((status = 200, body = UserFile)))]
 pub(crate) async fn preview_users(
     broker: BrokerHandle,
     PathParams(id): PathParams,
     Parameters(digests): Parameters<DigestQuery>,
     Parameters(options): Parameters<ImportOptions>,
-    FileBody(bytes): FileBody,
+    body: FileBody,
 ) -> Result<Json<UserFile>, Problem> {
     let as_devices = options.devices == Some(true);
     let (users, settings) = if as_devices {
@@ -396,7 +396,7 @@ pub(crate) async fn preview_users(
         users(&broker, &id).await?
     };
     run_blocking(move || {
-        let mut import = upload::parse(&bytes)?;
+        let mut import = upload::parse(&body.bytes, body.encoding.as_deref())?;
         if import.records.is_empty() {
             return Err(Problem::bad_request("the file has no users"));
         }

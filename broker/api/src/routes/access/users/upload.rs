@@ -4,18 +4,19 @@ use broker_access::{ImportedUser, RuleError, UserImport};
 
 use super::import::{IMPORT_MAX, ImportedUsers};
 use crate::request::Problem;
-use crate::request::import_file::import_text;
+use crate::request::import_file::{FileBody, import_text};
 
 /// The users in the first file of a form.
-pub(super) fn users(content_type: &str, body: &[u8]) -> Result<ImportedUsers, Problem> {
-    let file = first_file(content_type, body);
-    parse(file.ok_or_else(|| Problem::bad_request("the form has no file"))?)
+pub(super) fn users(content_type: &str, body: &FileBody) -> Result<ImportedUsers, Problem> {
+    let file = first_file(content_type, &body.bytes);
+    let file = file.ok_or_else(|| Problem::bad_request("the form has no file"))?;
+    parse(file, body.encoding.as_deref())
 }
 
 /// The users in a file of any format that `skein users import` takes.
-pub(super) fn parse(file: &[u8]) -> Result<ImportedUsers, Problem> {
+pub(super) fn parse(file: &[u8], encoding: Option<&str>) -> Result<ImportedUsers, Problem> {
     let refused = |why: String| Problem::bad_request(format!("the file: {why}"));
-    let (text, mut warnings) = import_text(file).map_err(refused)?;
+    let text = import_text(file, encoding).map_err(Problem::bad_request)?;
     let mut users = UserImport::new(&text).map_err(|error| refused(error.to_string()))?;
     let user = |found: Result<(usize, ImportedUser), RuleError>| {
         let (_, imported) = found.map_err(|error| refused(error.to_string()))?;
@@ -24,8 +25,8 @@ pub(super) fn parse(file: &[u8]) -> Result<ImportedUsers, Problem> {
     // One more than the limit is enough to refuse the file.
     let records = users.by_ref().take(IMPORT_MAX + 1).map(user);
     let records = records.collect::<Result<_, _>>()?;
-    warnings.extend(users.into_warnings().iter().map(ToString::to_string));
-    ImportedUsers::new(records, warnings)
+    let warnings = users.into_warnings();
+    ImportedUsers::new(records, warnings.iter().map(ToString::to_string).collect())
 }
 
 /// The content of the first part that has a file name (RFC 7578).

@@ -1,6 +1,6 @@
 import { useQuery } from "@tanstack/react-query";
 import { ArrowUp, Download, Trash2, Upload } from "lucide-react";
-import { download, find, send, sendFile, url, type Schemas } from "../../api/client";
+import { download, find, send, url, type Schemas } from "../../api/client";
 import { useDocument, useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
@@ -51,19 +51,19 @@ async function ensureDatabase() {
 }
 
 const importRules = () =>
-  openImport(t("JSON or CSV. It replaces the rules of each user or client that it names."), async (file) => {
+  openImport(t("JSON or CSV. It replaces the rules of each user or client that it names."), async (post, _, file) => {
     const database = await ensureDatabase();
     // Read as UTF-8, a file in UTF-16 starts with replacement characters and has NUL characters.
     const start = (await file.slice(0, 4096).text()).replaceAll("\0", "");
     const type = /^[\s\uFFFD]*[[{]/.test(start) ? "application/json" : "text/csv";
-    const post = (isDryRun: boolean) =>
-      sendFile<Schemas["ImportedRules"]>(`${DATABASE}/import_rules?dry_run=${isDryRun}`, file, type);
-    const { total, added, removed, warnings = [] } = await post(true);
+    const run = (isDryRun: boolean) =>
+      post<Schemas["ImportedRules"]>(`${DATABASE}/import_rules`, { dry_run: String(isDryRun) }, type);
+    const { total, added, removed, warnings = [] } = await run(true);
     if (database?.enable) warnings.push(t("The rules apply at once, also to connected clients."));
     return {
       summary: t("Rules added: {added}. Rules removed: {removed}.", { added, removed }),
       warnings,
-      batches: [{ size: total, send: () => post(false) }],
+      batches: [{ size: total, send: () => run(false) }],
     };
   });
 

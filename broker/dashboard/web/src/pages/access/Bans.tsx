@@ -1,5 +1,5 @@
 import { Upload } from "lucide-react";
-import { api, sendFile, type Schemas } from "../../api/client";
+import { api, type Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
@@ -11,7 +11,7 @@ import { approve } from "../../ui/overlays";
 import { usePaging } from "../../ui/paging";
 import { Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
-import { BYTES, Names, openImport } from "./importing";
+import { Names, openImport } from "./importing";
 
 const kinds = (): Record<string, string> => ({
   clientid: t("Client ID"),
@@ -41,8 +41,8 @@ export function addBan(who?: string) {
 }
 
 const importBans = () =>
-  openImport(t("JSON or CSV with as and who, and optionally until and reason."), async (file) => {
-    const { bans, warnings } = await sendFile<Schemas["BanFile"]>("/banned/preview", file, BYTES);
+  openImport(t("JSON or CSV with as and who, and optionally until and reason."), async (post) => {
+    const { bans, warnings } = await post<Schemas["BanFile"]>("/banned/preview");
     const body = [...new Map(bans.map((ban) => [`${ban.as} ${ban.who}`, ban])).values()];
     const names = body.map(({ as, who, until }) => `${kinds()[as] ?? as} ${who}${until ? ` → ${time(until)}` : ""}`);
     return {

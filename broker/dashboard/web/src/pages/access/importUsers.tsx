@@ -1,10 +1,10 @@
 /** Imports a file of users, or enrols them as devices. */
-import { send, sendFile, url, type Schemas } from "../../api/client";
+import { send, url, type Schemas } from "../../api/client";
 import type { Field } from "../../forms/fields";
 import { t } from "../../locale/translate";
 import { count } from "../../ui/format";
 import { reviewEnrolment } from "../clients/enrol";
-import { BYTES, Names, openImport } from "./importing";
+import { Names, openImport, type PostFile } from "./importing";
 
 const DATABASE = "password_based:built_in_database";
 
@@ -12,14 +12,12 @@ const DATABASE = "password_based:built_in_database";
 const BATCH = 1000;
 const PLAIN_BATCH = 25;
 
-async function preview(id: string, file: Blob, devices?: boolean) {
+async function preview(id: string, post: PostFile, devices?: boolean) {
   const query = devices ? "?devices=true" : "";
   const path = url`/authentication/${id}/import_users`;
-  const { replaced, warnings, assumed_hashes, ...read } = await sendFile<Schemas["UserFile"]>(
-    `${path}/preview${query}`,
-    file,
-    BYTES,
-  );
+  const { replaced, warnings, assumed_hashes, ...read } = await post<Schemas["UserFile"]>(`${path}/preview`, {
+    devices: String(devices ?? false),
+  });
   if (devices) await reviewEnrolment();
   const users = [...new Map(read.users.map((user) => [user.user_id, user])).values()];
   const existing = new Set(replaced);
@@ -64,7 +62,7 @@ export function importUsers(id: string, asDevices = false) {
   };
   openImport(
     t("JSON or CSV with user_id, and password or password_hash."),
-    (file, { devices }) => preview(id, file, devices),
+    (post, { devices }) => preview(id, post, devices),
     id === DATABASE ? [option] : [],
   );
 }

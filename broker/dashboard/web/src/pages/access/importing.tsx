@@ -1,7 +1,7 @@
 /** The dialog of an import. The broker decodes and parses the file, as it does for the command line. */
 import { Progress } from "@mantine/core";
 import { useEffect, useRef, useState, type ReactNode } from "react";
-import { messageOf } from "../../api/client";
+import { messageOf, sendFile } from "../../api/client";
 import { refresh } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { Form } from "../../forms/Form";
@@ -10,7 +10,6 @@ import { count } from "../../ui/format";
 import { Banner, Tags } from "../../ui/layout";
 import { approve, closeDialog, notify, openDialog } from "../../ui/overlays";
 
-export const BYTES = "application/octet-stream";
 const NAMED_MAX = 20;
 
 /** What a file would change, and the requests that import it, each with its number of entries. */
@@ -20,9 +19,12 @@ interface Preview {
   batches: { size: number; send: () => Promise<unknown> }[];
 }
 
+/** Posts the chosen file with its encoding. */
+export type PostFile = <T>(path: string, query?: Record<string, string>, type?: string) => Promise<T>;
+
 interface Props {
   help: string;
-  preview: (file: Blob, switches: Record<string, boolean>) => Promise<Preview>;
+  preview: (post: PostFile, switches: Record<string, boolean>, file: Blob) => Promise<Preview>;
   switches: Field[];
 }
 
@@ -71,11 +73,14 @@ function Import({ help, preview, switches }: Props) {
     }
   }
 
-  async function submit({ file, ...chosen }: { file: Blob }) {
+  async function submit({ file, encoding = "utf-8", ...chosen }: { file: Blob; encoding?: string }) {
     const bytes = await file.arrayBuffer().catch(() => {
       throw new Error(t("The file has changed or cannot be read. Choose it again."));
     });
-    const [{ summary, warnings, batches }] = await Promise.all([preview(new Blob([bytes]), chosen), loadBrokerTexts()]);
+    const content = new Blob([bytes]);
+    const post: PostFile = (path, query, type = "application/octet-stream") =>
+      sendFile(`${path}?${new URLSearchParams({ ...query, encoding })}`, content, type);
+    const [{ summary, warnings, batches }] = await Promise.all([preview(post, chosen, content), loadBrokerTexts()]);
     if (!isOpen.current) return;
     await approve(
       t("Import"),
@@ -94,7 +99,16 @@ function Import({ help, preview, switches }: Props) {
       <Form
         single
         verb={t("Preview")}
-        fields={[{ name: "file", label: t("File"), kind: "file", required: true, help }, ...switches]}
+        fields={[
+          { name: "file", label: t("File"), kind: "file", required: true, help },
+          {
+            name: "encoding",
+            label: t("File encoding"),
+            placeholder: "utf-8",
+            help: t("For example gbk, in which Excel saves CSV on Chinese Windows, or windows-1252."),
+          },
+          ...switches,
+        ]}
         submit={submit}
         cancel={closeDialog}
       />

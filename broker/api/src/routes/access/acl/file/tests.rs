@@ -8,7 +8,7 @@ use crate::request::import_file::import_text;
 type Lists = BTreeMap<(RuleScope, Box<str>), Vec<DynamicRule>>;
 
 fn read(format: FileFormat, text: &str) -> Result<Vec<OwnRules>, String> {
-    let ((text, _), mut lists) = (import_text(text.as_bytes())?, Vec::new());
+    let (text, mut lists) = (import_text(text.as_bytes(), None)?, Vec::new());
     super::read(format, &text, &mut |own| {
         lists.push(own);
         Ok(())

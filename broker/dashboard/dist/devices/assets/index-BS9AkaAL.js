@@ -1,1 +1,0 @@
-import "../../assets/index-BS9AkaAL.js";
