@@ -20,8 +20,9 @@ const UNBUILT_FOLDER: &str = "scripts/features";
 const LOADGEN_FOLDER: &str = "loadgen/";
 
 /// All that the load generator may share with the broker, beside its own crates.
-const LOADGEN_USES: [&str; 6] = [
+const LOADGEN_USES: [&str; 7] = [
     "scripts-testkit",
+    "wire-text",
     "wire-message",
     "wire-mqtt",
     "wire-framing",
