@@ -55,13 +55,13 @@ pub enum TooOld {
     #[error(
         "it runs {}, and this node runs Skein {own}, which needs {previous} or later on all nodes: \
          upgrade the running cluster to {previous} first, or stop all nodes and upgrade them together",
-        other.as_ref().map_or("a Skein that announces no version".into(), |it| format!("Skein {it}")),
+        other.as_ref().map_or("an earlier release or feature level".into(), |it| format!("Skein {it}")),
         previous = format!("{}.{}.0", PREVIOUS[0], PREVIOUS[1]),
     )]
     Release {
         /// This node's version.
         own: Box<str>,
-        /// The other node's version.
+        /// The other node's version, if it is known.
         other: Option<Box<str>>,
     },
     /// It does not support the cluster's level.
@@ -279,7 +279,7 @@ mod tests {
             "it runs Skein 0.5.0, and this node runs Skein 0.7.0, which needs 0.6.0 or later on all nodes: \
              upgrade the running cluster to 0.6.0 first, or stop all nodes and upgrade them together"
         );
-        assert!(refusal(None, 3).starts_with("it runs a Skein that announces no version, and"));
+        assert!(refusal(None, 3).starts_with("it runs an earlier release or feature level, and"));
         assert_eq!(
             refusal(Some(release("0.6.0", 3)), 4),
             "it runs Skein 0.6.0 up to feature level 3, and this node runs Skein 0.7.0 at level 4: \

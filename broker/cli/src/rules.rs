@@ -1,4 +1,4 @@
-//! `skein rules`: manages ACL rules, and translates those of other brokers.
+//! `skein acl`: manages ACL rules, and translates those of other brokers.
 
 mod running;
 
@@ -12,7 +12,7 @@ use crate::{Outcome, RulesCommand, RulesOrigin};
 /// Bytes of another broker's ACL file. More: refused.
 const INPUT_BYTES_MAX: usize = 128 << 20;
 
-/// Runs `skein rules`.
+/// Runs `skein acl`.
 ///
 /// # Errors
 ///

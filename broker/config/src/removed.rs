@@ -1,4 +1,4 @@
-//! What earlier releases stored as run-time changes, and this one does not use: removed keys, and defaults that nobody chose.
+//! What earlier releases stored as run-time changes, and this one does not use: removed keys and values, and defaults that nobody chose.
 
 use crate::changes::segments;
 use crate::document::parse_value;
@@ -10,6 +10,9 @@ const REMOVED_KEYS: [(&str, &str); 1] = [(
     "node.max_batch_delay",
     "input is read as soon as it arrives",
 )];
+
+/// Values that an earlier release accepted for a key that still exists.
+const REMOVED_VALUES: [(&str, &[&str]); 1] = [("cluster.max_feature_level", &["1", "2"])];
 
 /// The author under which 0.6.0 stored a value of two hours for [`UPGRADE_KEYS`].
 const UPGRADE_AUTHOR: &str = "an upgrade of Skein";
@@ -29,15 +32,22 @@ pub(crate) fn migrated((key, mut change): (String, Change)) -> Option<(String, C
     if change.by == UPGRADE_AUTHOR && UPGRADE_KEYS.contains(&key.as_str()) {
         return None;
     }
-    for (removed, _) in REMOVED_KEYS {
-        if is_at_or_below(&key, removed) {
+    let keys = REMOVED_KEYS.map(|(key, _)| (key, None));
+    let values = REMOVED_VALUES.map(|(key, values)| (key, Some(values)));
+    for (removed, values) in keys.into_iter().chain(values) {
+        let is_removed =
+            |text: &str| values.is_none_or(|it| it.contains(&text.trim().trim_matches('"')));
+        if is_at_or_below(&key, removed) && is_removed(&change.value) {
             return None;
         }
         // The change of a whole section may include the key.
-        if is_at_or_below(removed, &key)
+        if key != removed
+            && is_at_or_below(removed, &key)
             && let Some(path) = segments(&removed[key.len() + 1..])
             && let Ok(mut section) = parse_value(&change.value, &Origin::Default)
-            && section.at(&path).is_some()
+            && section
+                .at(&path)
+                .is_some_and(|it| is_removed(&json(it.clone()).to_string()))
         {
             section.remove(&path);
             change.value = json(section).to_string();

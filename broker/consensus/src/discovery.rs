@@ -25,7 +25,7 @@ pub(crate) const POLL_TIME: Duration = Duration::from_secs(1);
 /// How long a node may take to send its state, and a change of membership to commit.
 const TRANSFER_TIME: Duration = Duration::from_secs(5);
 
-/// The pause before a node that did not answer is polled again. Nodes of an earlier version never answer.
+/// The pause before a node that did not answer is polled again.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// The last poll of a node that is up.

@@ -23,6 +23,9 @@ pub trait Host: Send + Sync + 'static {
     /// The highest feature level that this node or another supports. It is [`FeatureLevel::OLDEST`] for one that is down or unknown.
     fn supported_level(&self, node: &str) -> FeatureLevel;
 
+    /// Whether a node runs, but is too old for this one. It counts as down, though it may still serve clients.
+    fn is_refused(&self, node: &str) -> bool;
+
     /// Whether this node is being evacuated. It gives up its vote meanwhile.
     fn is_draining(&self) -> bool;
 

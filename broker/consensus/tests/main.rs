@@ -35,6 +35,8 @@ struct Net {
     left: BTreeSet<String>,
     /// These support [`map::NEXT`], and the others only the oldest feature level.
     upgraded: BTreeSet<String>,
+    /// These are too old for the others.
+    refused: BTreeSet<String>,
     /// How much longer each reply takes.
     delay: Duration,
     /// The numbers of the calls whose replies are under way, or were cancelled.
@@ -70,6 +72,11 @@ impl Host for Link {
         } else {
             FeatureLevel::OLDEST
         }
+    }
+
+    fn is_refused(&self, node: &str) -> bool {
+        let net = self.0.lock().expect("no test has panicked");
+        net.refused.contains(node)
     }
 
     fn is_draining(&self) -> bool {

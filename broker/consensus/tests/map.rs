@@ -201,6 +201,20 @@ async fn new_and_restarted_members_have_the_same_map() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_does_not_recover_by_itself_beside_a_refused_one() {
+    let cluster = Cluster::of(&[A, B]).await;
+    cluster.beat(&[A, B], None).await;
+    let before = cluster.map(A).unwrap().id;
+    cluster.isolate(&[A]);
+    cluster.net().refused.insert(B.to_owned());
+    sleep(Duration::from_mins(1)).await;
+    assert_eq!(cluster.map(A).unwrap().id, before);
+    cluster.net().refused.clear();
+    sleep(Duration::from_mins(1)).await;
+    assert_ne!(cluster.map(A).unwrap().id, before);
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_one_of_two_nodes_recovers_by_itself() {
     for names in [&[A, B][..], &[A, B, C]] {
         let cluster = Cluster::of(names).await;

@@ -356,8 +356,7 @@ impl Cluster {
     ///
     /// [`DepartureError`]; the membership is unchanged.
     pub fn remove(&self, name: &str) -> Result<(), DepartureError> {
-        let is_member = !self.nodes.has_left() && self.nodes.map().is_some();
-        if is_member && readiness::lacks_majority(&self.nodes, &self.consensus) {
+        if !self.nodes.has_left() && readiness::lacks_majority(&self.nodes, &self.consensus) {
             return Err(DepartureError::NoMajority);
         }
         self.nodes.remove(name, wall_time())

@@ -173,7 +173,6 @@ fn metrics_are_valid_and_complete() {
     assert_eq!(samples["skein_shard_up{shard=\"1\"}"], 0.0);
     assert_eq!(samples["skein_shard_turns_total{shard=\"1\"}"], 9.0);
     assert_eq!(samples["skein_shard_sleeps_total{shard=\"1\"}"], 4.0);
-    assert_eq!(samples["skein_shard_read_batches_total{shard=\"1\"}"], 0.0);
     assert_eq!(samples["skein_authentication_delayed_total"], 5.0);
     let backend = "{backend=\"authentication[0]\"}";
     assert_eq!(samples[&format!("skein_backend_up{backend}")], 1.0);

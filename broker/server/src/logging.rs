@@ -4,7 +4,6 @@ mod console;
 mod file;
 mod files;
 mod levels;
-mod moved;
 mod throttle;
 
 use std::io::{self, IsTerminal as _};

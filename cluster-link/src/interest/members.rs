@@ -1,7 +1,7 @@
 //! Per-node member counts of shared subscriptions.
 //!
-//! A count is encoded as a pseudo-filter, and so is compared and repaired like other interest. It matches no topic, so
-//! earlier versions store it without effect. The default, one connected member, is not announced.
+//! A count is encoded as a pseudo-filter, and so is compared and repaired like other interest. It matches no topic.
+//! The default, one connected member, is not announced.
 
 use super::message::{InterestEntry, Pattern};
 

@@ -51,7 +51,7 @@ fn forwarded_callers_match_their_samples() {
     }
 }
 
-/// 0.3.0 refuses an account with any other field.
+/// The previous release refuses an account with any other field.
 #[test]
 fn replicated_accounts_match_their_samples() {
     let user = json!({

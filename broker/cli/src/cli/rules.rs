@@ -1,4 +1,4 @@
-//! The grammar of `skein rules`.
+//! The grammar of `skein acl`.
 
 use std::path::PathBuf;
 

@@ -132,10 +132,13 @@ impl Consensus {
     }
 
     /// How long to wait before recovering, if the live voters have no majority and this node has
-    /// the lowest ID among them.
+    /// the lowest ID among them. A refused voter is not lost, and may be in the majority.
     fn recovery_delay(&self) -> Option<Duration> {
         let Shared { host, settings, .. } = &*self.0;
         let (voters, peers) = (self.overview().voters, host.peers()?);
+        if voters.iter().any(|it| host.is_refused(it)) {
+            return None;
+        }
         let is_up = |node: &&String| {
             **node == settings.node || peers.iter().any(|it| it.is_up && it.node == **node)
         };

@@ -2,6 +2,8 @@
 //!
 //! The keys are ephemeral, so the samples are the plaintext. This version may append fields, which 0.6.0 ignores.
 
+use std::sync::Arc;
+
 use cluster_link::link::{End, Exchange, LinkIdentity, SealedStream};
 use cluster_link::membership::ClusterKey;
 use ring::agreement::{EphemeralPrivateKey, UnparsedPublicKey, X25519, agree_ephemeral};
@@ -12,7 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use wire_message::ShardId;
 
 use super::handshake::{Purpose, identify, initiate, respond};
-use super::nodes::tests::nodes;
+use super::nodes::tests::{nodes, other};
 
 /// Each purpose with its magic, and with the bytes between the responder's ID and the initiator's identity.
 const PURPOSES: [(Purpose, &[u8], &[u8]); 4] = [
@@ -121,6 +123,25 @@ async fn the_handshake_of_each_purpose_matches_its_sample() {
         assert_eq!((connection.identity, connection.purpose), (other, purpose));
         assert!(peer.await.unwrap().starts_with(&identity(1)), "{purpose:?}");
     }
+}
+
+#[tokio::test]
+async fn a_node_of_a_refused_release_gets_no_reply() {
+    let (nodes, _commands) = nodes();
+    let mut old = other(1, 100);
+    Arc::make_mut(&mut old.profile).tags = ["version=0.5.0".into(), "level=3".into()].into();
+    nodes.up(&old);
+    let (near, far) = connected().await;
+    let request = [&[1; 16][..], &identity(2)].concat();
+    let peer = tokio::spawn(released_peer(far, End::Connected, PURPOSES[0].1, request));
+    let reply = |_: &_, _| panic!("the node is answered");
+    let error = respond(near, &nodes.own, false, reply).await.unwrap_err();
+    assert!(
+        error.to_string().starts_with("it runs Skein 0.5.0"),
+        "{error}"
+    );
+    peer.await
+        .expect_err("the connection ends without a record");
 }
 
 #[tokio::test]

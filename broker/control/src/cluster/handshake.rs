@@ -286,11 +286,14 @@ pub(super) async fn respond(
         unchanged => unchanged,
     };
     let other = LinkIdentity::read(plain).ok_or_else(invalid_peer)?;
+    // A refused node would take the reply for an admission, unless that shows it that the levels do not match.
+    if own.level.levels().check(other.levels).is_ok() {
+        own.level.check(&other)?;
+    }
     let identity = identity(&other, purpose);
     let identity =
         identity.ok_or_else(|| io::Error::other("the node was forgotten or replaced"))?;
     send(&mut transport, &mut stream, |out| identity.write(out)).await?;
-    // After the reply, from which a node learns that its level is too low.
     own.level.check(&other)?;
     Ok(Some(PeerConnection::new(other, purpose, transport, stream)))
 }

@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::io;
 
-use cluster_link::{LevelMismatch, NodeId};
+use cluster_link::{FeatureLevel, LevelMismatch, NodeId, TooOld};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tracing::info;
@@ -166,6 +166,11 @@ impl Cluster {
         }
         if other.has_left {
             return Err(JoinError::HasLeft(address));
+        }
+        if other.levels.supported < FeatureLevel::OLDEST {
+            let own = own.level.release.version.clone();
+            let reason = TooOld::Release { own, other: None }.to_string();
+            return Err(JoinError::TooOld { address, reason });
         }
         own.level.levels().check(other.levels)?;
         self.sources

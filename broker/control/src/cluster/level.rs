@@ -91,7 +91,7 @@ impl LevelGate {
             return true;
         };
         let (name, address) = (member.profile.name.clone(), member.profile.address);
-        if !self.refused.borrow().contains_key(&member.node) {
+        if !self.refuses(member.node) {
             error!(code = "node_too_old", %name, %address, %reason, "A node is refused because it is too old");
         }
         let node = RefusedNode {
@@ -110,6 +110,10 @@ impl LevelGate {
     pub(super) fn forget(&self, node: NodeId) -> bool {
         self.refused
             .send_if_modified(|it| it.remove(&node).is_some())
+    }
+
+    pub(super) fn refuses(&self, node: NodeId) -> bool {
+        self.refused.borrow().contains_key(&node)
     }
 
     pub(super) fn refused(&self) -> Vec<RefusedNode> {

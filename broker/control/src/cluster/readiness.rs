@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_consensus::{Consensus, next_tick};
-use cluster_link::NodeId;
+use cluster_link::{FeatureLevel, NodeId};
 use shard_replication::{Exclusion, PartitionMap};
 use shard_runtime::ClusterCommand;
 use tokio::time::{Instant, sleep_until};
@@ -100,7 +100,7 @@ pub(super) async fn run(nodes: Arc<Nodes>, consensus: Consensus, failover_timeou
             Some(Unready::Excluded(reason))
         } else if served_at.unwrap_or(started).elapsed() < patience {
             (map.is_none() || served_at.is_none()).then_some(Unready::Starting)
-        } else if nodes.map().is_some() && lacks_majority(&nodes, &consensus) {
+        } else if lacks_majority(&nodes, &consensus) {
             Some(Unready::NoMajority)
         } else if committing < all && map.is_some_and(|it| it.importing().next().is_none()) {
             Some(Unready::PartitionsUnavailable)
@@ -127,8 +127,14 @@ fn publish(nodes: &Nodes, unready: Option<Unready>) {
     }
 }
 
-/// Whether this node reaches at most half of the voters.
+/// Whether this node reaches at most half of the voters, and follows a map or waits for its level to rise.
 pub(super) fn lacks_majority(nodes: &Nodes, consensus: &Consensus) -> bool {
+    let stored = consensus
+        .applied()
+        .and_then(|it| it.state.partitions.clone());
+    if nodes.map().is_none() && stored.is_none_or(|it| it.map.level() >= FeatureLevel::OLDEST) {
+        return false;
+    }
     let (voters, reachable) = (consensus.overview().voters, nodes.reachable());
     let ids = voters.iter().filter_map(|it| NodeId::parse(it));
     2 * ids.filter(|id| reachable.contains(id)).count() <= voters.len()

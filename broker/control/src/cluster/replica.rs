@@ -101,6 +101,10 @@ impl Host for NodeHost {
         level.unwrap_or(FeatureLevel::OLDEST)
     }
 
+    fn is_refused(&self, node: &str) -> bool {
+        NodeId::parse(node).is_some_and(|id| self.0.nodes.own.level.refuses(id))
+    }
+
     fn is_draining(&self) -> bool {
         self.0.nodes.is_draining()
     }

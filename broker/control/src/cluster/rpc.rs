@@ -139,7 +139,7 @@ impl Rpc {
                 io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof
             ) {
                 return io::Error::other(
-                    "it refuses the connection; it may run an earlier version, or be replaced",
+                    "it refuses the connection; it may have forgotten or replaced this node",
                 );
             }
             error

@@ -7,8 +7,6 @@ use broker_config::value::LogLevel;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 
-use super::moved;
-
 /// Prefixes of the crate names to which `log.level` applies.
 const CRATE_PREFIXES: [&str; 5] = ["broker", "shard", "skein", "store", "wire"];
 
@@ -34,7 +32,7 @@ impl Levels {
     /// callers log their errors.
     pub(super) fn targets(&self) -> Targets {
         let level = level_filter(self.all);
-        let modules = moved::translate(&self.modules).chain(self.modules.iter().cloned());
+        let modules = self.modules.iter().cloned();
         Targets::new()
             .with_default(level.min(LevelFilter::WARN))
             .with_target("rustls", level.min(LevelFilter::ERROR))
@@ -123,30 +121,6 @@ mod tests {
         assert!(!targets.would_enable("broker_api::middleware", &Level::ERROR));
         for wrong in ["", "loud", "info,shard_engine", "info,shard_engine=loud"] {
             assert!(wrong.parse::<Levels>().is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn a_released_path_selects_the_module_where_it_is_now() {
-        let text = "info,broker_control::gate=debug,broker_control::managed=trace,\
-                    broker_control::managed::bans=off,broker_control=error,broker_control::tasks=debug";
-        let levels: Levels = text.parse().expect("it is right");
-        assert_eq!(levels.to_string(), text);
-        let targets = levels.targets();
-        for (module, level, is_enabled) in [
-            ("access::authenticate", Level::DEBUG, true),
-            ("access::authenticate", Level::TRACE, false),
-            ("access::dynamic::users", Level::TRACE, true),
-            ("access::dynamic::bans", Level::ERROR, false),
-            ("access::denials", Level::WARN, false),
-            ("tasks::warnings", Level::DEBUG, true),
-        ] {
-            let target = format!("broker_control::{module}");
-            assert_eq!(
-                targets.would_enable(&target, &level),
-                is_enabled,
-                "{module} {level}"
-            );
         }
     }
 }

@@ -5,6 +5,7 @@ refuses to start beside the old nodes.
 """
 
 import json
+import lzma
 import subprocess
 import sys
 import tarfile
@@ -130,7 +131,7 @@ def anonymous(member):
 
 
 def pack(version, folder, *files):
-    with tarfile.open(SAMPLES / f"{version}.tar.xz", "w:xz") as archive:
+    with tarfile.open(SAMPLES / f"{version}.tar.xz", "w:xz", preset=9 | lzma.PRESET_EXTREME) as archive:
         for name in ("key", "n0", "n1", "n2", *files):
             archive.add(folder / name, name, filter=anonymous)
 

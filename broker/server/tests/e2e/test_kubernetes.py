@@ -165,10 +165,10 @@ def release(kubernetes):
     return Release(kubernetes, f"test-{secrets.token_hex(4)}")
 
 
-@pytest.fixture(scope="module")
-def previous_chart(tmp_path_factory):
-    """The chart of the previous release, from the git history."""
-    (commit,) = re.findall(r"(?m)^COMMIT=(\w+)$", (ROOT / "scripts/previous-release").read_text())
+@pytest.fixture(scope="module", params=re.findall(r"COMMIT=(\w+)", (ROOT / "scripts/previous-release").read_text()))
+def previous_chart(request, tmp_path_factory):
+    """The chart of an earlier release, from the git history."""
+    commit = request.param
     folder = tmp_path_factory.mktemp("previous")
     archive = subprocess.check_output(["git", "-C", ROOT, "archive", f"{commit}:{CHART.relative_to(ROOT)}"])
     subprocess.run(["tar", "--extract", "--directory", folder], input=archive, check=True)

@@ -134,6 +134,7 @@ def test_a_majority_raises_an_old_level_and_a_dead_node_returns_later(start, tmp
     nodes = [old_cluster.start_old(start, settings[0])]
     nodes[0].expect_log("node_not_ready")
     until(lambda: "feature_level_awaited" in nodes[0].log(), "the first node waits for a majority")
+    until(lambda: "no_majority" in nodes[0].log(), "it says that it has none", 30)
     assert consensus_file(tmp_path / "n0", "state.json")["format"] < 3 and not nodes[0].ready()
 
     nodes.append(old_cluster.start_old(start, settings[1]))

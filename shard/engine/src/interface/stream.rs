@@ -53,7 +53,7 @@ pub enum StreamReply {
     Stored(Option<Box<StoredStream>>),
     /// The leader has not answered in time, or too many queries are waiting.
     Unavailable,
-    /// The name is not declared, the broker has no store, or the cluster's feature level is too low.
+    /// The name is not declared, or the broker has no store.
     Unknown,
 }
 

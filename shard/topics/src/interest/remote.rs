@@ -147,7 +147,7 @@ impl RemoteNodes {
         peers.iter().map(|peer| node_shard(peer, self.shards))
     }
 
-    /// Adds the remote members of a group to `route`. A node that runs an earlier version counts as
+    /// Adds the remote members of a group to `route`. A node that announces no count has
     /// one online member.
     fn add_group(&self, group: &Group, route: &mut Route) {
         let members = self.filters.members(group);

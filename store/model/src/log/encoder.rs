@@ -17,7 +17,7 @@ use crate::{
 #[derive(Debug)]
 pub struct LogEncoder {
     writer: Writer,
-    /// The pooled messages of the last entries; `None` while bodies are not pooled.
+    /// The pooled messages of the last entries.
     pooled: BTreeMap<BodyDigest, PooledBody>,
 }
 

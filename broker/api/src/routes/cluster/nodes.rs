@@ -55,8 +55,7 @@ struct NodeMetrics {
     memory_used: u64,
     /// Available memory in bytes: the machine's, or the cgroup's limit
     memory_total: u64,
-    /// The usage of each limited resource that the node has. A node before 0.6.0 does not report it
-    #[schema(required = false)]
+    /// The usage of each limited resource that the node has
     usage: Vec<UsageView>,
     /// Always `Opensource`
     edition: &'static str,
@@ -253,7 +252,7 @@ pub(crate) struct ClusterSummary {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     partitions: Option<broker_control::PartitionsView>,
-    /// The feature `level`, and the `version` and `max_feature_level` of each of the `nodes` and of those that are `refused`; missing for a standalone broker
+    /// The feature `level`, and the `version` and `max_feature_level` of each of the `nodes` and of those that are `refused`, with the `reason`; null if unknown. It is missing for a standalone broker
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
     features: Option<broker_control::FeaturesView>,

@@ -69,7 +69,6 @@ mod tests {
                 {"resource": "connections", "used": 9, "limit": 10, "subject": "tcp:default"},
                 {"resource": "disk", "used": 99, "limit": 100},
             ]}),
-            json!({"node": "old", "version": "0.5.0"}),
             json!({"node": "down", "node_status": "stopped"}),
         ];
         assert_eq!(

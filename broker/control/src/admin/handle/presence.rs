@@ -62,8 +62,6 @@ impl BrokerHandle {
             let known = presence.entry(client).and_modify(|it| it.merge(&other));
             known.or_insert(other);
         }
-        // Later failures are not reported: a node before 0.6.0 lacks the second route.
-        let failed = core::mem::take(&mut peers.failed);
         let mut unseen = clients.to_vec();
         unseen.retain(|client| !presence.contains_key(client));
         let mut sessions = self.offline_sessions(&unseen).await?;
@@ -74,7 +72,7 @@ impl BrokerHandle {
         Ok(Sightings {
             presence,
             sessions,
-            failed,
+            failed: peers.failed,
         })
     }
 

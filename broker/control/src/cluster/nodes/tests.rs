@@ -258,10 +258,12 @@ async fn a_node_is_replaced_by_a_live_one_of_its_name_unless_that_is_the_default
     let default = broker_config::load(None, []).expect("the defaults are valid");
     for (name, is_replaced) in [("other", true), (&*default.config.node.name, false)] {
         let (nodes, _orders) = nodes();
+        let mut profile = Profile::new(name, nodes.own.address);
+        latest().announce(&mut profile);
         let member = |node| Member {
             node,
             run: 1,
-            profile: Arc::new(Profile::new(name, nodes.own.address)),
+            profile: Arc::new(profile.clone()),
         };
         let replaced = || -> Vec<bool> {
             let members = nodes.view().members;

@@ -204,7 +204,7 @@ async fn until_raised(consensus: &Consensus, level: FeatureLevel) {
         code = "feature_level_awaited",
         feature_level = level.0,
         needed = FeatureLevel::OLDEST.0,
-        "Persistent clients are refused until an upgraded majority of the core nodes has raised the feature level"
+        "Persistent clients are refused until the cluster's feature level has risen"
     );
     consensus
         .wait_for(|it| it.state.level() >= FeatureLevel::OLDEST)

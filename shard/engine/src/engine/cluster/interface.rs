@@ -1,7 +1,7 @@
 //! All that the rest of the engine tells or asks the cluster. Everything else below `cluster` is private to it.
 //!
 //! On a standalone broker, the cluster never makes anything wait, takes no message, and has no work of its own. Questions get the
-//! answers of a healthy node without peers, which supports every feature level. What is marked "only if sessions are replicated" must
+//! answers of a healthy node without peers. What is marked "only if sessions are replicated" must
 //! not be called there. `Clients::cluster` holds the flags that the message path reads without a call; all are off.
 //!
 //! | Module | Subject |

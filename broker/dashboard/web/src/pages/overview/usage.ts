@@ -3,7 +3,7 @@ import type { Schemas } from "../../api/client";
 
 export type Usage = Schemas["ResourceUsage"];
 
-/** A node that is down, or older than 0.6.0, reports no usage. */
+/** A node that is down reports no usage. */
 interface Node {
   node: string;
   usage?: Usage[];

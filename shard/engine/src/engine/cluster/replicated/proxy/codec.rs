@@ -57,7 +57,7 @@ pub(crate) enum Frame<'a> {
 /// A frame from the accepting shard. Most stand for the driver's call or input of the same name.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Request<'a> {
-    /// With the address of the accepting listener, if it has one and the feature level allows it.
+    /// With the address of the accepting listener, if it has one.
     Open(Box<Open<'a>>, Option<SocketAddr>),
     /// Whole packets, or the header of an invalid one.
     Packets(&'a [u8]),
