@@ -8,7 +8,7 @@ use core::num::NonZeroU16;
 use std::collections::BTreeMap;
 
 use cluster_link::NodeId;
-use shard_replication::{Leader, Member, PartitionId};
+use shard_replication::{Leader, Member, PartitionId, Version as MapVersion};
 use wire_message::Instant;
 use wire_mqtt::{PacketId, Version};
 
@@ -56,7 +56,8 @@ pub(super) struct Environment<'a> {
 enum Request {
     Connect,
     Ping,
-    Subscribe(&'static str),
+    /// With the version of the leader's map.
+    Subscribe(&'static str, MapVersion),
     Unsubscribe(&'static str),
 }
 

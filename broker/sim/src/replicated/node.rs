@@ -276,13 +276,13 @@ impl Node {
         self.map = Some(map);
     }
 
-    /// Learns the latest map and hands maps to the shards.
+    /// Learns the latest map and hands maps to the shards. Returns whether a shard got one.
     pub(super) fn update_maps(
         &mut self,
         consensus: &Consensus,
         network: &Network,
         context: &mut Context,
-    ) {
+    ) -> bool {
         let (now, latest) = (context.now, consensus.map());
         if self
             .map
@@ -299,6 +299,7 @@ impl Node {
             self.map_due = None;
             self.distribute(Arc::clone(latest), context);
         }
+        let mut has_changed = false;
         for (id, shard) in (0..self.process.shards).map(ShardId).zip(&mut self.shards) {
             if now >= shard.stalled_until
                 && let Some((_, map)) = shard.pending_maps.pop_front_if(|(at, _)| *at <= now)
@@ -310,8 +311,10 @@ impl Node {
                 self.machine.call(id, now, |engine, now, out| {
                     engine.set_partition_map(map, now, out);
                 });
+                has_changed = true;
             }
         }
+        has_changed
     }
 
     /// Gives a turn to each shard that has work.

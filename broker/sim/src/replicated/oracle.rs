@@ -9,8 +9,10 @@ mod wills;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use shard_replication::PartitionId;
+use cluster_link::NodeId;
+use shard_replication::{PartitionId, PartitionMap, Version};
 use wire_message::{Instant, Qos};
 
 use self::group::Group;
@@ -56,6 +58,8 @@ struct Subscription {
     filter: &'static str,
     since: Instant,
     state: State,
+    /// From the leader's map at SUBSCRIBE to the latest at SUBACK.
+    maps: Vec<Arc<PartitionMap>>,
     /// Acknowledged messages and due wills that have not arrived.
     owed: BTreeSet<usize>,
     /// The first message that was acknowledged with fewer than two copies.
@@ -82,6 +86,8 @@ impl Subscription {
 pub(super) struct Oracle {
     pub(super) logs: Logs,
     pub(super) retained: Retained,
+    /// Per node: the latest map version at which all its shards knew it to be live.
+    pub(super) live_versions: BTreeMap<NodeId, Version>,
     group: Group,
     messages: Vec<Message>,
     withdrawn_wills: BTreeSet<usize>,
@@ -103,16 +109,28 @@ impl Oracle {
         self.messages.len()
     }
 
+    /// Whether a subscription is in force for publishers whose session runs on `host`.
+    fn is_in_force(&self, subscription: usize, host: NodeId) -> bool {
+        let mut maps = self.subscriptions[subscription].maps.iter();
+        let failed = maps.rfind(|map| map.live_node(host).is_none());
+        // A node that has never been live must not acknowledge before it knows all subscriptions.
+        let live = self.live_versions.get(&host);
+        failed
+            .zip(live)
+            .is_none_or(|(map, live)| *live > map.version())
+    }
+
     pub(super) fn published(
         &mut self,
         publisher: usize,
         kind: Kind,
         topic: &'static str,
+        host: NodeId,
         now: Instant,
     ) {
         let in_force = (0..self.subscriptions.len()).filter(|index| {
             let it = &self.subscriptions[*index];
-            it.state != State::Ended && is_match(it.filter, topic)
+            it.state != State::Ended && is_match(it.filter, topic) && self.is_in_force(*index, host)
         });
         let subscriptions = in_force.collect();
         self.messages.push(Message {
@@ -124,14 +142,18 @@ impl Oracle {
             is_acknowledged: false,
             subscriptions,
         });
-        self.sent_to_group(self.messages.len() - 1);
+        self.sent_to_group(self.messages.len() - 1, host);
     }
 
-    /// The publisher sends a message again.
-    pub(super) fn repeated(&mut self, message: usize, context: &mut Context) {
+    /// The publisher sends a message again, through a session that now runs on `host`.
+    pub(super) fn repeated(&mut self, message: usize, host: NodeId, context: &mut Context) {
         context.stats.qos2_repeats +=
             u64::from(matches!(self.messages[message].kind, Kind::Qos2(Some(_))));
+        let mut subscriptions = core::mem::take(&mut self.messages[message].subscriptions);
+        subscriptions.retain(|it| self.is_in_force(*it, host));
+        self.messages[message].subscriptions = subscriptions;
         self.messages[message].is_repeated = true;
+        self.sent_to_group(message, host);
     }
 
     pub(super) fn sent_at(&self, message: usize) -> Instant {
@@ -244,6 +266,7 @@ impl Oracle {
         client: usize,
         partition: PartitionId,
         filter: &'static str,
+        maps: Vec<Arc<PartitionMap>>,
         since: Instant,
     ) {
         self.subscriptions.push(Subscription {
@@ -252,6 +275,7 @@ impl Oracle {
             filter,
             since,
             state: State::Active,
+            maps,
             owed: BTreeSet::new(),
             unreplicated: None,
             last_delivery: 0,

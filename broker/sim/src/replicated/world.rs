@@ -366,7 +366,11 @@ impl World {
             if node.poll_disk(now) {
                 step_store(node, oracle, consensus, schedule, context)?;
             }
-            node.update_maps(consensus, network, context);
+            if node.update_maps(consensus, network, context)
+                && let Some(version) = node.live_version()
+            {
+                oracle.live_versions.insert(member.node, version);
+            }
             let phase = 17 * u64::from(label(member.node));
             if (now.as_millis() + phase).is_multiple_of(HEARTBEAT_MS) {
                 node.heartbeat(consensus, network, context);

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use shard_replication::PartitionMap;
 use wire_message::{Instant, Qos, TopicRef};
 use wire_mqtt::{
     Connect, Disconnect, FilterRequest, Publish, SubscribeProperties, UserProperties, Version,
@@ -14,6 +15,7 @@ use crate::replicated::faults::Trigger;
 use crate::replicated::logs::payload;
 use crate::replicated::machine::ConnectionId;
 use crate::replicated::oracle::{GROUP_TOPIC, Kind, SECOND_GROUP, State, is_match, is_shared};
+use crate::replicated::world::running;
 
 /// How long a client waits for an answer, or for a sign of a subscription that is in doubt.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -256,7 +258,7 @@ impl Client {
             if retain {
                 environment.oracle.retained.published(message, &full_topic);
             }
-            environment.oracle.published(number, kind, topic, now);
+            environment.oracle.published(number, kind, topic, host, now);
             if kind != Kind::Qos1 {
                 environment
                     .schedule
@@ -342,10 +344,15 @@ impl Client {
     }
 
     pub(super) fn subscribe(&mut self, filter: &'static str, environment: &mut Environment<'_>) {
-        let now = environment.context.now;
+        let (now, partition) = (environment.context.now, self.partition());
         let Some(connection) = &mut self.connection else {
             return;
         };
+        let version = connection.leader.map(|leader| {
+            let map = running(environment.nodes, leader.member).and_then(|it| it.map_of(partition));
+            let appointed = shard_replication::Version(leader.epoch.0);
+            map.map_or(appointed, PartitionMap::version)
+        });
         let qos = if self.leaving_member.is_some() {
             Qos::AtLeastOnce
         } else {
@@ -359,7 +366,7 @@ impl Client {
             &mut connection.unsent,
         );
         sent.expect("the client is connected");
-        connection.request = Some((Request::Subscribe(filter), now));
+        connection.request = Some((Request::Subscribe(filter, version.unwrap_or_default()), now));
         // From here on a delivery proves nothing about an earlier subscription.
         environment
             .oracle

@@ -196,7 +196,7 @@ impl Client {
         let oracle = &mut *environment.oracle;
         oracle.renew_session(self.number, at, connection.expiry_s);
         if let Some(will) = connection.will {
-            oracle.renew_will(will, at);
+            oracle.renew_will(will, connection.host(), at);
         }
     }
 
@@ -237,7 +237,7 @@ impl Client {
         for message in self.in_flight.values() {
             if !environment.oracle.is_acknowledged(*message) {
                 context.log(format_args!("c{number} PUBLISH m{message} again"));
-                environment.oracle.repeated(*message, context);
+                environment.oracle.repeated(*message, host, context);
             }
         }
         if connection.expiry_s > 0 {
@@ -308,16 +308,22 @@ impl Client {
         }
         match request {
             Request::Connect | Request::Ping => {}
-            Request::Subscribe(filter) => {
+            Request::Subscribe(filter, version) => {
                 environment.context.log(format_args!(
                     "c{number} SUBACK {filter} failed {has_failed}"
                 ));
                 connection.has_subscribed = !has_failed;
                 if is_stored && !has_failed {
+                    let maps = environment
+                        .consensus
+                        .maps
+                        .iter()
+                        .filter(|it| it.version() >= version);
                     environment.oracle.subscribed(
                         number,
                         partition,
                         filter,
+                        maps.cloned().collect(),
                         environment.context.now,
                     );
                     environment

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use cluster_link::NodeId;
 use shard_replication::PartitionId;
 use wire_message::Qos;
 
@@ -46,8 +47,15 @@ impl Oracle {
             .is_some_and(|it| self.subscriptions[it].client == client)
     }
 
-    pub(super) fn sent_to_group(&mut self, message: usize) {
-        if self.first_member().is_some() && self.messages[message].topic == GROUP_TOPIC {
+    /// A message is sent, or sent again, through a session that runs on `host`.
+    pub(super) fn sent_to_group(&mut self, message: usize, host: NodeId) {
+        let sent = &self.messages[message];
+        if !self
+            .first_member()
+            .is_some_and(|it| self.is_in_force(it, host))
+        {
+            self.group.expected.remove(&message);
+        } else if sent.topic == GROUP_TOPIC && !sent.is_repeated {
             self.group.expected.insert(message);
         }
     }

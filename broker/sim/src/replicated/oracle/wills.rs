@@ -3,6 +3,7 @@
 //! The cluster may publish a will long before its client notices the end of the connection. A
 //! subscription therefore counts only if the connection is known to have outlasted its SUBACK.
 
+use cluster_link::NodeId;
 use wire_message::Instant;
 
 use super::{Kind, Message, Oracle, State, is_match};
@@ -29,13 +30,14 @@ impl Oracle {
         self.messages.len() - 1
     }
 
-    /// Adds the subscriptions from before `at`, when the session was still connected, to the will's recipients.
-    pub(in crate::replicated) fn renew_will(&mut self, will: usize, at: Instant) {
+    /// Adds the subscriptions from before `at`, when the session on `host` was still connected, to the will's recipients.
+    pub(in crate::replicated) fn renew_will(&mut self, will: usize, host: NodeId, at: Instant) {
         for (index, it) in self.subscriptions.iter().enumerate() {
             if it.state != State::Ended
                 && it.since < at
                 && !self.messages[will].subscriptions.contains(&index)
                 && is_match(it.filter, self.messages[will].topic)
+                && self.is_in_force(index, host)
             {
                 self.messages[will].subscriptions.push(index);
             }
