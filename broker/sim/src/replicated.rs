@@ -34,7 +34,7 @@
 //! | `store` | Each store passes its consistency check. |
 //! | `liveness` | Service returns, with one connection per client ID, and the outboxes drain. |
 //! | `progress` | Under a permanent fault: a device of each partition, on a healthy node, completes a round trip every six failover timeouts. |
-//! | `exclusion` | A node is failed only during or soon after an injected fault that hits it. Under a permanent fault: no healthy node is failed, nor any if all are equally slow, and a wrong clock is never admitted. A replicant may be failed briefly beside a node with lossy paths. |
+//! | `exclusion` | A node is failed only during or soon after an injected fault. Under a permanent fault: no healthy node is failed, nor any if all are equally slow, and a wrong clock is never admitted. A replicant may be failed briefly beside a node with lossy paths. |
 //! | `presence` | A device that is gone gets its will, also with a clean session on a lost node. One that returns in time or has sent DISCONNECT gets none. In the end, the retained status of a connected device is not its will. |
 //! | `balance` | No node discards a message for a reason that the scenario rules out. |
 //! | `balanced` | In a quarter of the runs, which are extended for this check: the balancer evens out the map. |

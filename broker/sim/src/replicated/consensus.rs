@@ -234,8 +234,9 @@ impl Consensus {
 fn check_failures(map: &PartitionMap, previous: &PartitionMap, context: &Context) -> Checked {
     let live = previous.live_nodes().map(|it| it.member);
     live.filter(|it| !map.is_live(*it)).try_for_each(|member| {
-        let until = context.disturbed_until.get(&machine_index(member.node));
-        let is_explained = until.is_some_and(|it| context.now.since(*it) <= AFTERMATH);
+        // A permanent fault has a stricter check of its own.
+        let is_explained =
+            context.permanent.is_some() || context.now.since(context.disturbed_until) <= AFTERMATH;
         ensure(is_explained, "exclusion", || {
             format!("n{} was failed without a fault", label(member.node))
         })

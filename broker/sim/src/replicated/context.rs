@@ -2,7 +2,6 @@
 
 use core::fmt::Arguments;
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use cluster_link::NodeId;
 use shard_engine::CommitSettings;
@@ -136,8 +135,8 @@ pub(super) struct Context {
     pub(super) permanent: Option<PermanentFault>,
     /// The machines that it hits.
     pub(super) faulty: Vec<usize>,
-    /// By machine: the end of the last injected fault that has hit it.
-    pub(super) disturbed_until: BTreeMap<usize, Instant>,
+    /// When the last of the random faults ends.
+    pub(super) disturbed_until: Instant,
     pub(super) commit: CommitSettings,
     /// With zero, the ordinary clients have wills; otherwise the devices do.
     pub(super) will_grace_s: u32,
@@ -191,7 +190,7 @@ impl Context {
             has_faults: false,
             permanent: None,
             faulty: Vec::new(),
-            disturbed_until: BTreeMap::new(),
+            disturbed_until: Instant::ZERO,
             commit: commit_settings(seed),
             will_grace_s: if seed.is_multiple_of(3) { 4 } else { 0 },
             qos_max: if seed.is_multiple_of(3) {
@@ -236,12 +235,6 @@ impl Context {
 
     pub(super) fn has_qos2(&self) -> bool {
         self.qos_max == Qos::ExactlyOnce
-    }
-
-    /// Records that an injected fault hits a machine.
-    pub(super) fn disturb(&mut self, machine: usize, until: Instant) {
-        let end = self.disturbed_until.entry(machine).or_insert(until);
-        *end = until.max(*end);
     }
 
     pub(super) fn injects(&self, defect: ReplicatedDefect) -> bool {

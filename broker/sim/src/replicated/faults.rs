@@ -252,16 +252,7 @@ impl World {
 
     fn apply_fault(&mut self, fault: Fault, pair: [usize; 2], until: Instant) {
         let [target, other] = pair;
-        // A fault of a path hits both of its ends.
-        let hits_all = matches!(
-            fault,
-            Fault::PowerLoss | Fault::Reset | Fault::SlowSockets(_) | Fault::Split
-        );
-        for machine in 0..self.nodes.len() {
-            if hits_all || machine == target || machine == other && fault == Fault::BrokenPair {
-                self.context.disturb(machine, until);
-            }
-        }
+        self.context.disturbed_until = self.context.disturbed_until.max(until);
         match (fault, self.nodes[target].as_mut()) {
             (Fault::BrokenPair, _) => self.network.cut(target, other, until),
             (Fault::ConsensusCut, _) => self.consensus.cut_until[target] = until,

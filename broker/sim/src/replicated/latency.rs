@@ -21,7 +21,7 @@ use shard_replication::PartitionMap;
 use wire_message::{Instant, Qos};
 
 use self::client::{CleanClient, Job};
-use super::context::{AFTERMATH, Context, NEVER, label};
+use super::context::{AFTERMATH, Context, label};
 use super::network::{LATE_MS, Network, Role};
 use super::node::Node;
 use crate::violation::{Checked, ensure};
@@ -139,8 +139,7 @@ impl CleanTraffic {
     ) -> Checked {
         self.epoch.take_if(|(epoch, _)| *epoch != map.epoch());
         let (_, began) = *self.epoch.get_or_insert_with(|| (map.epoch(), context.now));
-        let ends = context.disturbed_until.values().filter(|it| **it != NEVER);
-        let calm_since = ends.copied().fold(began, Instant::max);
+        let calm_since = began.max(context.disturbed_until);
         let is_slow = context.permanent.is_some() && !context.has_healthy_majority();
         if is_slow || !map.suspended().is_empty() || context.now.since(calm_since) <= AFTERMATH {
             return Ok(());

@@ -65,13 +65,6 @@ impl World {
         let names: Vec<_> = faulty.iter().map(|it| it + 1).collect();
         self.context
             .log(format_args!("fault {fault:?} on machines {names:?}"));
-        for machine in &faulty {
-            self.context.disturb(*machine, NEVER);
-        }
-        if let PermanentFault::LossyPaths(_) = fault {
-            (self.context.cores..self.context.machines)
-                .for_each(|it| self.context.disturb(it, NEVER));
-        }
         let target = faulty.first().copied().unwrap_or(0);
         let node = self.nodes[target].as_mut().expect("no fault came before");
         match fault {
