@@ -109,7 +109,7 @@ pub(crate) fn certificate_with(
 }
 
 /// All certificates of a PEM file, at least one. The file is UTF-8 or marked UTF-16. It may have any
-/// line ends, indentation, and other text around the certificates.
+/// line ends, indentation, and text of any encoding around the certificates.
 ///
 /// # Errors
 ///
@@ -156,15 +156,12 @@ pub(crate) fn pem_text(
     bytes: &[u8],
     wanted: &'static str,
 ) -> Result<Zeroizing<String>, TlsSettingsError> {
-    let text = wire_text::decode(bytes).map_err(|error| {
-        // The tag of an ASN.1 sequence.
-        if bytes.starts_with(&[0x30]) {
-            let reason = "it is DER or PKCS #12: convert it to PEM with `openssl`";
-            return unusable(path, wanted, &reason);
-        }
-        unusable(path, wanted, &error)
-    });
-    let text = Zeroizing::new(text?);
+    let text = Zeroizing::new(wire_text::decode_lossy(bytes));
+    // The tag of an ASN.1 sequence.
+    if bytes.starts_with(&[0x30]) && !text.contains("-----BEGIN ") {
+        let reason = "it is DER or PKCS #12: convert it to PEM with `openssl`";
+        return Err(unusable(path, wanted, &reason));
+    }
     let text = Zeroizing::new(text.replace('\u{FEFF}', ""));
     // Files without a final line end that were concatenated.
     let text = Zeroizing::new(text.replace("----------BEGIN ", "-----\n-----BEGIN "));

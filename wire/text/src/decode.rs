@@ -104,6 +104,12 @@ pub fn decode(bytes: &[u8]) -> Result<String, DecodeError> {
     Encoding::default().decode(bytes)
 }
 
+/// Like [`decode`], with U+FFFD for invalid bytes. It is for PEM, which is ASCII, so that the text around it does not matter.
+#[must_use]
+pub fn decode_lossy(bytes: &[u8]) -> String {
+    normalize(&encoding_rs::UTF_8.decode(bytes).0)
+}
+
 fn normalize(text: &str) -> String {
     let mut normal = String::with_capacity(text.len());
     let mut previous = '\n';

@@ -10,7 +10,7 @@ mod lines;
 mod pem;
 mod time;
 
-pub use decode::{DecodeError, Encoding, decode};
+pub use decode::{DecodeError, Encoding, decode, decode_lossy};
 pub use lines::{comment_starts, lines};
 pub use pem::is_inline_pem;
 pub use time::WrittenTime;

@@ -26,7 +26,7 @@ const TEXT: [Save; 6] = [
 /// Variants of PEM.
 const PEM: [Save; 6] = [
     |text| format!("\n{text}").replace('\n', "\n    ").into(),
-    |text| format!("friendlyName: Zürich\n{text}").into(),
+    |text| [b"friendlyName: Z\xfcrich\n", text.as_bytes(), b"\0"].concat(),
     // As MySQL writes them, also concatenated.
     |text| format!("{text}\0").replace("\n-----B", "\n\0-----B").into(),
     |text| text.replace("-----BEGIN", "\u{feff}-----BEGIN").into(),
@@ -84,13 +84,12 @@ fn a_file_that_cannot_be_used_is_refused_with_the_cause() {
     let chain = fs::read_to_string(&own.chain).unwrap();
     let der = read_certificates(&own.chain).unwrap()[0].to_vec();
     let reversed = [authority.pem(), &chain].concat();
-    let latin = [b"#\nfriendlyName: Z\xfcrich\n", chain.as_bytes()].concat();
     let weak = Rsa::generate(1024).unwrap().private_key_to_pem().unwrap();
     for (path, content, cause) in [
         (&own.chain, &der[..], "it is DER or PKCS #12"),
         (&own.chain, reversed.as_bytes(), "must come first"),
         (&own.chain, b"# nothing yet\n", "there is none in PEM"),
-        (&own.chain, &latin, "line 2: invalid UTF-8: save the file"),
+        (&own.chain, b"\n\xfc", "there is none in PEM"),
         (&own.key, chain.as_bytes(), "there is none in PEM"),
         (&own.key, &weak, "RSA with 2048 to 4096 bits"),
     ] {

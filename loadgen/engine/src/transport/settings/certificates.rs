@@ -1,8 +1,8 @@
 //! Trust anchors, certificate verification and client certificates.
 
+use std::fs;
 use std::path::Path;
 use std::sync::Arc;
-use std::{fs, io};
 
 use loadgen_plan::{Identity, Tls, TlsVersion};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -135,8 +135,8 @@ fn read_all(
 
 /// The content of a PEM file as UTF-8.
 fn read_pem(path: &Path) -> Result<Vec<u8>, pem::Error> {
-    let text = fs::read(path).and_then(|it| wire_text::decode(&it).map_err(io::Error::other));
-    text.map(String::into_bytes).map_err(pem::Error::Io)
+    let bytes = fs::read(path).map_err(pem::Error::Io)?;
+    Ok(wire_text::decode_lossy(&bytes).into_bytes())
 }
 
 fn read_error(what: &'static str, path: &Path, mut error: pem::Error) -> TransportError {
