@@ -42,6 +42,12 @@ fn a_retained_value_does_not_overtake_an_older_live_one() {
     run_all([(115_503_479, 2)].into_iter());
 }
 
+/// In this seed, the first read of a queue fails after a crash, and its member has left the group.
+#[test]
+fn a_failed_measurement_is_repeated() {
+    run_all([(646, 2)].into_iter());
+}
+
 /// Runs a share of the seeds and checks their coverage.
 fn part(part: u64) {
     if let Some(seeds) = selected() {

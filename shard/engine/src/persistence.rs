@@ -17,6 +17,7 @@ mod pacer;
 mod promises;
 mod quota;
 mod reads;
+mod recount;
 mod session_state;
 mod shares;
 mod waiters;
@@ -29,6 +30,7 @@ use wire_message::{ClientId, ShardId};
 use self::deferred::Deferred;
 use self::quota::Account;
 use self::reads::PendingReads;
+use self::recount::Recount;
 use self::shares::{Shares, TenantId};
 use self::waiters::DurableWaiters;
 use crate::interface::{Output, Outputs};
@@ -57,8 +59,7 @@ pub(crate) struct Persistence {
     deferred: Deferred,
     /// Clients whose stored sessions have ended, with the batches that record it, until those are durable.
     endings: BTreeMap<ClientId, u64>,
-    /// The lowest index of a recovered session whose queue may not be measured yet.
-    unmeasured: Option<u32>,
+    recount: Recount,
     /// By sending shard.
     rings: Vec<RingProgress>,
     /// Whether the journal was full in the last notification to other shards.
@@ -88,7 +89,7 @@ impl Persistence {
             quota: Quota::new(settings.waiting_bytes_max, shares),
             deferred: Deferred::new(),
             endings: BTreeMap::new(),
-            unmeasured: None,
+            recount: Recount::default(),
             rings: (0..info.shards).map(|_| RingProgress::default()).collect(),
             reported_behind: false,
             parked: Vec::new(),
@@ -174,13 +175,12 @@ impl Persistence {
         self.endings.get(client).copied().unwrap_or(0)
     }
 
-    /// The session index at which measuring recovered queues resumes.
-    pub(crate) const fn unmeasured(&self) -> Option<u32> {
-        self.unmeasured
+    pub(crate) const fn recount(&self) -> &Recount {
+        &self.recount
     }
 
-    pub(crate) const fn set_unmeasured(&mut self, index: Option<u32>) {
-        self.unmeasured = index;
+    pub(crate) const fn recount_mut(&mut self) -> &mut Recount {
+        &mut self.recount
     }
 
     /// Remembers a connection that waits for the store to catch up.

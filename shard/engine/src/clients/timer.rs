@@ -36,6 +36,8 @@ pub(crate) enum TimerId {
     Retained,
     /// Rechecking sessions after an ACL change.
     Recheck,
+    /// Failed measurements of recovered queues.
+    Recount,
     /// Will delay, session expiry, PUBREL timeouts and retransmissions.
     Session(Key<OfSession>),
     /// A shutdown that waits.
@@ -58,6 +60,7 @@ impl TimerId {
             Self::Subscribe(key) => (7, key.to_bits()),
             Self::GroupBacklog => (2, 16),
             Self::Eviction => (2, 17),
+            Self::Recount => (2, 18),
             Self::Delayed => (2, 0),
             Self::Retained => (2, 1),
             Self::Stop => (2, 2),
@@ -90,6 +93,7 @@ impl TimerId {
             (3, key) => Self::Internal(InternalKey::from_bits(key)),
             (2, 16) => Self::GroupBacklog,
             (2, 17) => Self::Eviction,
+            (2, 18) => Self::Recount,
             (6, key) => Self::InternalRetry(InternalKey::from_bits(key)),
             (7, key) => Self::Subscribe(SubscribeKey::from_bits(key)),
             _ => unreachable!("the wheel gives back what `to_bits` made"),

@@ -49,6 +49,7 @@ impl Engine {
                 TimerId::Memory => self.shed_large_sessions(now, out),
                 TimerId::Retained => self.sweep_retained(now),
                 TimerId::Recheck => self.continue_recheck(now, out),
+                TimerId::Recount => self.clients.store.recount_mut().retry(),
                 TimerId::Session(key) => self.session_timer(key, links, now, out),
                 TimerId::Stop => self.advance_stop(now, out),
                 TimerId::Streams => self.tick_streams(now, out),

@@ -11,7 +11,7 @@ use shard_engine::{
 use shard_session::limits::WINDOW_INITIAL;
 use shard_testkit::{Node, Start};
 use shard_topics::Strategy;
-use store_memory::{Disk, MemoryStore};
+use store_memory::{Disk, FaultPlan, MemoryStore};
 use wire_message::{Instant, Qos};
 use wire_mqtt::{Connect, Packet, Version};
 
@@ -385,6 +385,39 @@ fn what_a_member_leaves_just_before_a_crash_reaches_the_others() {
         let successor = broker.connect(&expiring("successor", 3600));
         assert_eq!(drain(&mut broker, successor), numbers(100));
     }
+}
+
+#[test]
+fn what_a_member_has_left_reaches_the_others_once_its_queue_can_be_read() {
+    let mut broker = Broker::stored(Settings::default(), 1, Disk::new());
+    let leaving = broker.connect(&expiring("leaving", 3600));
+    broker.subscribe(leaving, GROUP, Qos::AtLeastOnce);
+    let source = broker.client(Version::V5, "source");
+    broker.publish_numbers(source, "jobs", 0..5, Qos::AtLeastOnce);
+    let successor = broker.connect(&expiring("successor", 3600));
+    broker.subscribe(successor, GROUP, Qos::AtLeastOnce);
+    broker.drop_connection(successor);
+    broker.unsubscribe(leaving, GROUP);
+    let start = Start {
+        disk: broker.store.take().map(MemoryStore::crash),
+        ..Start::new(1)
+    };
+    *broker = Node::boot(start, Settings::default(), broker.now, |_| {});
+    for unreadable in [1_000, 0] {
+        let plan = FaultPlan {
+            unreadable,
+            ..FaultPlan::calm(1)
+        };
+        broker
+            .store
+            .as_mut()
+            .expect("there is a store")
+            .change_plan(plan);
+        broker.settle();
+        broker.advance(Duration::from_secs(3));
+    }
+    let successor = broker.connect(&expiring("successor", 3600));
+    assert_eq!(drain(&mut broker, successor), numbers(5));
 }
 
 #[test]

@@ -37,7 +37,7 @@ impl Engine {
         }
     }
 
-    /// Handles a failed read: refuses a waiting CONNECT, or retries later for a connected client.
+    /// Handles a failed read: refuses a waiting CONNECT, or retries later.
     fn handle_read_failure(
         &mut self,
         key: SessionKey,
@@ -46,19 +46,18 @@ impl Engine {
         out: &mut Outputs,
     ) {
         let session = self.clients.sessions.get_mut(key);
-        let Some(disk) = session.and_then(|it| it.disk.as_mut()) else {
-            return;
-        };
-        let generation = match kind {
-            ReadKind::Flights(generation)
-            | ReadKind::InflightEntries(generation)
-            | ReadKind::Page(generation)
-            | ReadKind::Receipts(generation) => generation,
-            ReadKind::Measure => {
-                disk.is_measuring = false;
-                return;
-            }
-            ReadKind::Oldest { .. } => return disk.fail_oldest_read(),
+        let disk = session.and_then(|it| it.disk.as_mut());
+        let (disk, generation) = match (disk, kind) {
+            (_, ReadKind::Measure) => return self.clients.fail_measuring(key, now),
+            (None, _) => return,
+            (Some(disk), ReadKind::Oldest { .. }) => return disk.fail_oldest_read(),
+            (
+                Some(disk),
+                ReadKind::Flights(generation)
+                | ReadKind::InflightEntries(generation)
+                | ReadKind::Page(generation)
+                | ReadKind::Receipts(generation),
+            ) => (disk, generation),
         };
         if generation != disk.generation {
             return;

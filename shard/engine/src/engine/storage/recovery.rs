@@ -103,7 +103,7 @@ impl Engine {
         for operation in stored.repairs() {
             self.clients.store.push(operation);
         }
-        self.clients.store.set_unmeasured(Some(0));
+        self.clients.store.recount_mut().begin();
         self.insert_restored_session(stored, record, now)
     }
 
