@@ -1,0 +1,1 @@
+import "../../assets/index-DKdbX9D6.js";
