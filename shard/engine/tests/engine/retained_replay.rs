@@ -9,7 +9,7 @@ use wire_message::{Qos, ShardId};
 use wire_mqtt::{FilterRequest, Packet, Publish, Version};
 
 use super::clients::{publish_packet, subscribe_packet, topic};
-use super::harness::Broker;
+use super::harness::{Broker, Client};
 
 #[test]
 fn a_message_that_is_published_after_suback_arrives_once_without_retain() {
@@ -46,6 +46,14 @@ fn a_message_that_is_published_after_suback_arrives_once_without_retain() {
 /// Publishes two values in one read and subscribes, while the rings hold back what `is_slow` selects. Returns the values that
 /// the subscriber gets.
 fn values_despite(name: &str, is_slow: fn(ShardId, &Transit) -> bool) -> Vec<String> {
+    let (mut broker, subscriber) = subscribe_despite(name, is_slow);
+    broker.settle();
+    broker.advance(Duration::from_secs(1));
+    let messages = broker.messages(subscriber).into_iter();
+    messages.map(|(_, value)| value).collect()
+}
+
+fn subscribe_despite(name: &str, is_slow: fn(ShardId, &Transit) -> bool) -> (Broker, Client) {
     let mut broker = Broker::with(Settings::default(), 3);
     let publisher = broker.client(Version::V5, &broker.id_on(0, "p"));
     let subscriber = broker.client(Version::V5, &broker.id_on(1, "s"));
@@ -68,10 +76,37 @@ fn values_despite(name: &str, is_slow: fn(ShardId, &Transit) -> bool) -> Vec<Str
         &Packet::Subscribe(subscribe_packet(2, &filters)),
     );
     while broker.deliver(now, |to, item| !is_slow(to, item)) {}
-    broker.settle();
-    broker.advance(Duration::from_secs(1));
-    let messages = broker.messages(subscriber).into_iter();
-    messages.map(|(_, value)| value).collect()
+    (broker, subscriber)
+}
+
+/// Holds back the answer for which a publisher waits before it routes what it has stored.
+const fn blocks_publisher(_: ShardId, item: &Transit) -> bool {
+    matches!(
+        item,
+        Transit::Input(Input::Answer {
+            answer: RingReply::Stored(..),
+            ..
+        })
+    )
+}
+
+#[test]
+fn a_blocked_publisher_delays_a_replay_only_for_a_second() {
+    for number in 0..12 {
+        let (mut broker, subscriber) =
+            subscribe_despite(&format!("state/{number}"), blocks_publisher);
+        for _ in 0..15 {
+            let now = broker.now + Duration::from_millis(100);
+            broker.now = now;
+            broker.run_timers(now);
+            while broker.deliver(now, |to, item| !blocks_publisher(to, item)) {}
+        }
+        let mut retained = Vec::new();
+        broker.take_publishes(subscriber, |it| {
+            retained.extend(it.retain.then(|| it.payload.to_vec()));
+        });
+        assert_eq!(retained, [b"2"], "state/{number}");
+    }
 }
 
 #[test]
@@ -89,15 +124,7 @@ fn a_retained_message_does_not_overtake_an_older_value_in_a_ring() {
 #[test]
 fn a_retained_message_does_not_overtake_an_older_value_that_is_not_routed_yet() {
     for number in 0..12 {
-        let values = values_despite(&format!("state/{number}"), |_, item| {
-            matches!(
-                item,
-                Transit::Input(Input::Answer {
-                    answer: RingReply::Stored(..),
-                    ..
-                })
-            )
-        });
+        let values = values_despite(&format!("state/{number}"), blocks_publisher);
         // If the publisher's shard owns the topic, nothing is held back, and the replay comes last.
         assert!(
             values == ["1", "2"] || values == ["1", "2", "2"],

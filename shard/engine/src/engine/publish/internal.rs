@@ -6,7 +6,7 @@ mod group_routes;
 mod retain;
 mod run;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use shard_table::Slab;
@@ -63,6 +63,9 @@ struct InternalPublish {
 #[derive(Debug)]
 pub(crate) struct InternalPublishes {
     items: Slab<InternalPublish, OfInternal>,
+    /// The items that a retained replay may have to wait for: not wills, which have no predecessor here, and not those in an
+    /// outbox, which can wait for other nodes.
+    retained: BTreeSet<InternalKey>,
     /// Work that is ready to run.
     ready: VecDeque<Ready>,
     /// Work waiting for ring space or the store.
@@ -90,6 +93,7 @@ impl InternalPublishes {
     pub(crate) fn new() -> Self {
         Self {
             items: Slab::new(),
+            retained: BTreeSet::new(),
             ready: VecDeque::new(),
             blocked: Vec::new(),
             wills: PendingWills::default(),
@@ -113,14 +117,10 @@ impl InternalPublishes {
         self.items.is_empty()
     }
 
-    /// The publisher and arrival time of each retained message that waits, except in an outbox, which can wait for other nodes.
+    /// The publisher and arrival time of each retained message that a replay may have to wait for.
     pub(crate) fn unrouted_retained(&self) -> impl Iterator<Item = (PublisherId, Instant)> {
-        let items = self.items.iter().map(|(_, it)| it);
-        items
-            .filter(|it| {
-                it.message.retain() && it.scope == Scope::All && it.outbox_record.is_none()
-            })
-            .map(|it| (it.message.publisher(), it.message.received_at()))
+        let items = self.retained.iter().filter_map(|key| self.items.get(*key));
+        items.map(|it| (it.message.publisher(), it.message.received_at()))
     }
 
     /// Queues a publish to all subscribers. `after` is written once the deliveries are durable.
@@ -142,6 +142,7 @@ impl InternalPublishes {
     pub(crate) fn mark_will(&mut self, key: InternalKey, retaining: Retaining) {
         if let Some(item) = self.items.get_mut(key) {
             item.will = Some(retaining);
+            self.retained.remove(&key);
             self.wills.add(item.message.publisher());
         }
     }
@@ -208,7 +209,13 @@ impl InternalPublishes {
 
     fn insert(&mut self, mut item: InternalPublish) -> InternalKey {
         item.serial = self.group_routes.next_serial();
-        self.items.insert(item)
+        let is_awaited =
+            item.message.retain() && item.scope == Scope::All && item.outbox_record.is_none();
+        let key = self.items.insert(item);
+        if is_awaited {
+            self.retained.insert(key);
+        }
+        key
     }
 
     fn push_ready(&mut self, item: InternalPublish) -> InternalKey {
@@ -220,6 +227,9 @@ impl InternalPublishes {
     /// Takes out a publish that is done.
     fn finish(&mut self, key: InternalKey) -> Option<InternalPublish> {
         let item = self.items.remove(key)?;
+        if item.message.retain() {
+            self.retained.remove(&key);
+        }
         if item.will.is_some() {
             let held = self.wills.remove(item.message.publisher());
             self.ready.extend(held.map(Ready::Connection));

@@ -4,6 +4,7 @@
 //! So before a replay sends a chunk, each shard answers through its ring of entries, behind all that it has routed, and names
 //! the publishers whose retained messages it has still to route. The answer also holds for later chunks with older messages.
 
+use core::time::Duration;
 use std::collections::BTreeMap;
 
 use wire_message::{Instant, PublisherId, ShardId};
@@ -13,6 +14,9 @@ use crate::engine::Engine;
 use crate::interface::{Outputs, RequestId, RingMessage, Unrouted};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::routing::Request;
+
+/// How long replays wait for a publisher. Full: they go on, so that one that is blocked does not stop other clients.
+const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// What a shard knows of the retained messages that are stored, but not yet routed.
 #[derive(Debug)]
@@ -135,7 +139,8 @@ impl Engine {
     fn unrouted_retained(&mut self, now: Instant) -> Unrouted {
         let batches = self.retained_barrier.unrouted(&self.clients);
         let mut publishers = BTreeMap::new();
-        for (publisher, since) in batches.chain(self.internal.unrouted_retained()) {
+        let all = batches.chain(self.internal.unrouted_retained());
+        for (publisher, since) in all.filter(|(_, since)| now.since(*since) < WAIT_MAX) {
             let earliest = publishers.entry(publisher).or_insert(since);
             *earliest = since.min(*earliest);
         }

@@ -2,7 +2,7 @@
 //!
 //! A replay requests a chunk, sends it as the client's window and rate allow, and then requests the next. Live publishes
 //! overtake it: a message still in the replay is dropped when a newer one on its topic is delivered, and each chunk
-//! waits at a [barrier](super::retained_barrier) for the live copies of older ones. So a client's value never goes back in time.
+//! waits at a [barrier](super::retained_barrier) for the live copies of older ones.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
