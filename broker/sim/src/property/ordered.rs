@@ -20,6 +20,8 @@ pub(super) fn check(history: &History, plan: &Plan, was_full: bool) -> Checked {
         let is_shared = session.subscriptions.iter().any(|one| one.group.is_some());
         let mut last = BTreeMap::<Stream<'_>, (PublishId, &Delivery)>::new();
         let mut seen = BTreeSet::new();
+        let drops = history.drops.get(&session.client).copied().unwrap_or(0);
+        let is_drop_confirmed = drops + history.drops_unattributed > 0;
         for delivery in session
             .deliveries
             .iter()
@@ -42,6 +44,7 @@ pub(super) fn check(history: &History, plan: &Plan, was_full: bool) -> Checked {
                 message.copies() > 1 || was_full && may_follow_refusal(history, message);
             // A crash can undo a drop from this queue.
             let is_restored = plan.has_small_queues()
+                && is_drop_confirmed
                 && before.is_some_and(|(_, before)| history.has_crashed(before, delivery));
             let before = before.map(|(id, _)| id);
             ensure(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use shard_replication::{Endpoint, Member};
 use wire_message::{Instant, ShardId};
 
-use super::context::{Context, FAILOVER_TIMEOUT, NEVER, machine_index};
+use super::context::{Context, FAILOVER_TIMEOUT, machine_index};
 
 /// The longest delay of a segment, unless a fault hits its connection.
 pub(super) const LATE_MS: u32 = 300;
@@ -158,8 +158,10 @@ impl Network {
                     .insert((ends[0], socket.id), socket.busy_until);
             }
             (Some((_, Loss::LargePackets)), Segment::Data(bytes)) if bytes.len() > MTU => {
-                self.hung.entry((socket.id, ends[0])).or_insert(context.now);
-                self.withheld.insert((ends[0], socket.id), NEVER);
+                let since = self.hung.entry((socket.id, ends[0])).or_insert(context.now);
+                // Until the connection times out.
+                self.withheld
+                    .insert((ends[0], socket.id), *since + FAILOVER_TIMEOUT);
             }
             _ => {}
         }

@@ -461,7 +461,7 @@ impl Device {
                 due: connection.alive_at + grace,
                 proxy: connection
                     .leader
-                    .is_some_and(is_faulty)
+                    .is_some_and(|it| !is_at_leader && is_faulty(it))
                     .then(|| machine_index(connection.node.node)),
             });
         }
