@@ -201,7 +201,7 @@ async fn new_and_restarted_members_have_the_same_map() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_does_not_recover_by_itself_beside_a_refused_one() {
+async fn a_node_does_not_recover_beside_a_refused_one() {
     let cluster = Cluster::of(&[A, B]).await;
     cluster.beat(&[A, B], None).await;
     let before = cluster.map(A).unwrap().id;
@@ -209,6 +209,8 @@ async fn a_node_does_not_recover_by_itself_beside_a_refused_one() {
     cluster.net().refused.insert(B.to_owned());
     sleep(Duration::from_mins(1)).await;
     assert_eq!(cluster.map(A).unwrap().id, before);
+    let refusal = Box::pin(cluster.node(A).recover()).await.unwrap_err();
+    assert!(refusal.contains("too old"), "{refusal}");
     cluster.net().refused.clear();
     sleep(Duration::from_mins(1)).await;
     assert_ne!(cluster.map(A).unwrap().id, before);

@@ -26,13 +26,16 @@ impl Consensus {
     ///
     /// # Errors
     ///
-    /// If the group has a majority, this is not a core node, or the disk has failed.
+    /// If the group has a majority, a voter is refused, this is not a core node, or the disk has failed.
     pub async fn recover(&self) -> Result<u64, String> {
         let Shared { host, settings, .. } = &*self.0;
         if !settings.is_core {
             return Err(
                 "this node is a replicant: set `node.role = core` and restart it first".to_owned(),
             );
+        }
+        if self.overview().voters.iter().any(|it| host.is_refused(it)) {
+            return Err("a core node runs a version that is too old for this one, and may still serve clients: see `skein cluster status`, and upgrade or stop it first".to_owned());
         }
         if !self.has_only_joining_nodes()
             && self
@@ -132,13 +135,10 @@ impl Consensus {
     }
 
     /// How long to wait before recovering, if the live voters have no majority and this node has
-    /// the lowest ID among them. A refused voter is not lost, and may be in the majority.
+    /// the lowest ID among them.
     fn recovery_delay(&self) -> Option<Duration> {
         let Shared { host, settings, .. } = &*self.0;
         let (voters, peers) = (self.overview().voters, host.peers()?);
-        if voters.iter().any(|it| host.is_refused(it)) {
-            return None;
-        }
         let is_up = |node: &&String| {
             **node == settings.node || peers.iter().any(|it| it.is_up && it.node == **node)
         };

@@ -34,6 +34,7 @@ def test_a_rolling_upgrade_is_refused_and_a_full_restart_keeps_the_data(start, t
     config = ("--config", str(upgraded.config_file()))
     assert reason in upgraded.cli("cluster", "status", *config).stdout
     assert reason in upgraded.cli("cluster", "join", others[0].settings["cluster.bind"], *config).stderr
+    assert "too old for this one" in upgraded.cli("cluster", "recover", *config).stderr
     until(lambda: not any(it["links_open"] for it in status(upgraded)["nodes"]), "no link is open")
     until(lambda: not upgraded.ready() and all(it.ready() for it in others), "the old majority serves", 30)
     assert others[0].client().publish("a", "beside", 1).code == 0
