@@ -34,7 +34,11 @@ impl Secret {
     /// The file cannot be read, or is not a small regular file.
     pub fn resolve(&self) -> Result<Self, String> {
         Ok(Self(match self.0.strip_prefix("file://") {
-            Some(path) => read_file(path)?.trim_end_matches(['\r', '\n']).to_owned(),
+            Some(path) => {
+                let text = wire_text::decode(&read_file(path)?);
+                let text = text.map_err(|error| format!("cannot read {path}: {error}"))?;
+                text.trim_end_matches('\n').to_owned()
+            }
             None => self.0.clone(),
         }))
     }
@@ -77,8 +81,8 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The text of a small regular file.
-pub(crate) fn read_file(path: &str) -> Result<String, String> {
+/// The content of a small regular file.
+pub(crate) fn read_file(path: &str) -> Result<Vec<u8>, String> {
     if wire_text::is_inline_pem(path) {
         return Err("expected a path after `file://`, not the content".to_owned());
     }
@@ -91,7 +95,7 @@ pub(crate) fn read_file(path: &str) -> Result<String, String> {
         let mut bytes = Vec::new();
         let mut file = File::open(path)?.take(FILE_BYTES_MAX);
         file.read_to_end(&mut bytes)?;
-        wire_text::decode(&bytes).map_err(io::Error::other)
+        Ok(bytes)
     };
     read().map_err(|error| format!("cannot read {path}: {error}"))
 }

@@ -60,11 +60,13 @@ impl TryFrom<String> for Pem {
     fn try_from(text: String) -> Result<Self, String> {
         // A damaged key must not be quoted as a path in the error.
         if text.contains("-----") || wire_text::is_inline_pem(&text) {
-            let text = wire_text::decode(text.as_bytes()).map_err(|error| error.to_string())?;
+            let text = wire_text::decode_lossy(text.as_bytes());
             return Ok(Self { path: None, text });
         }
         Ok(Self {
-            text: read_file(text.strip_prefix("file://").unwrap_or(&text))?,
+            text: wire_text::decode_lossy(&read_file(
+                text.strip_prefix("file://").unwrap_or(&text),
+            )?),
             path: Some(text),
         })
     }

@@ -157,10 +157,15 @@ pub(crate) fn pem_text(
     wanted: &'static str,
 ) -> Result<Zeroizing<String>, TlsSettingsError> {
     let text = Zeroizing::new(wire_text::decode_lossy(bytes));
-    // The tag of an ASN.1 sequence.
-    if bytes.starts_with(&[0x30]) && !text.contains("-----BEGIN ") {
-        let reason = "it is DER or PKCS #12: convert it to PEM with `openssl`";
-        return Err(unusable(path, wanted, &reason));
+    if !text.contains("-----BEGIN ")
+        && let Err(error) = wire_text::decode(bytes).map(Zeroizing::new)
+    {
+        // The tag of an ASN.1 sequence.
+        if bytes.starts_with(&[0x30]) {
+            let reason = "it is DER or PKCS #12: convert it to PEM with `openssl`";
+            return Err(unusable(path, wanted, &reason));
+        }
+        return Err(unusable(path, wanted, &error));
     }
     let text = Zeroizing::new(text.replace('\u{FEFF}', ""));
     // Files without a final line end that were concatenated.

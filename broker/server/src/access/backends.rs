@@ -316,7 +316,7 @@ pub(crate) fn trust(path: &str, is_used: bool, files: [&str; 3]) -> anyhow::Resu
 /// PEM text that is given inline or by the name of its file.
 fn pem(key: &str, value: &str) -> anyhow::Result<String> {
     if is_pem(value) {
-        Ok(value.to_owned())
+        Ok(wire_text::decode_lossy(value.as_bytes()))
     } else {
         read(key, value)
     }

@@ -159,11 +159,11 @@ def test_a_pem_file_loads_with_the_nul_that_mysql_appends_but_not_in_latin_1(bro
         {"connectors.http.c": {"url": url, "ssl": tls}},
     ]
     file.write_bytes(b"# Z\xfcrich\n" + pem.encode())
-    for change in changes:
-        status, problem = api(broker, "PUT", "/configs", change)
-        assert status == 409 and "line 1: invalid UTF-8: save the file as UTF-8" in problem["message"]
+    status, problem = api(broker, "PUT", "/configs", changes[0])
+    assert status == 409 and "line 1: invalid UTF-8: save the file as UTF-8" in problem["message"]
+    ok(broker, "PUT", "/configs", changes[1])
     file.write_text(pem * 2)
-    for change in [*changes, {"connectors.http.inline": {"url": url, "ssl": {"cacertfile": pem * 2}}}]:
+    for change in [*changes, {"connectors.http.inline": {"url": url, "ssl": {"cacertfile": pem * 2 + "\n\0\0"}}}]:
         ok(broker, "PUT", "/configs", change)
     rows = [row for row in ok(broker, "GET", "/config/certificates")["data"] if row["key"].endswith("cacertfile")]
     assert [len(row["certificates"]) for row in rows] == [2, 2, 2]

@@ -20,7 +20,6 @@ from replicated import (
     form,
     leader,
     start_all,
-    status,
     try_connect,
     wait_until_replicated,
 )

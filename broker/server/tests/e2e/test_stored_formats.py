@@ -149,7 +149,9 @@ def test_a_majority_raises_an_old_level_and_a_dead_node_returns_later(start, tmp
     wait_until_settled(nodes)
     for device in DEVICES:
         assert drain(nodes[2], device, 1, **FOREVER) == ["3"]
-    maps = [consensus_file(tmp_path / f"n{index}", "state.json")["content"]["state"]["partitions"] for index in range(3)]
+    maps = [
+        consensus_file(tmp_path / f"n{index}", "state.json")["content"]["state"]["partitions"] for index in range(3)
+    ]
     assert maps[0] == maps[1] == maps[2]
 
 

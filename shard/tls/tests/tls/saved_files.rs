@@ -89,7 +89,7 @@ fn a_file_that_cannot_be_used_is_refused_with_the_cause() {
         (&own.chain, &der[..], "it is DER or PKCS #12"),
         (&own.chain, reversed.as_bytes(), "must come first"),
         (&own.chain, b"# nothing yet\n", "there is none in PEM"),
-        (&own.chain, b"\n\xfc", "there is none in PEM"),
+        (&own.chain, b"\n\xfc", "line 2: invalid UTF-8"),
         (&own.key, chain.as_bytes(), "there is none in PEM"),
         (&own.key, &weak, "RSA with 2048 to 4096 bits"),
     ] {
