@@ -207,12 +207,15 @@ async fn a_node_does_not_recover_beside_a_refused_one() {
     let before = cluster.map(A).unwrap().id;
     cluster.isolate(&[A]);
     cluster.net().refused.insert(B.to_owned());
-    sleep(Duration::from_mins(1)).await;
+    sleep(Duration::from_secs(40)).await;
     assert_eq!(cluster.map(A).unwrap().id, before);
     let refusal = Box::pin(cluster.node(A).recover()).await.unwrap_err();
     assert!(refusal.contains("too old"), "{refusal}");
     cluster.net().refused.clear();
-    sleep(Duration::from_mins(1)).await;
+    // The delay begins only now.
+    sleep(Duration::from_secs(25)).await;
+    assert_eq!(cluster.map(A).unwrap().id, before);
+    sleep(Duration::from_secs(10)).await;
     assert_ne!(cluster.map(A).unwrap().id, before);
 }
 

@@ -34,7 +34,7 @@ impl Consensus {
                 "this node is a replicant: set `node.role = core` and restart it first".to_owned(),
             );
         }
-        if self.overview().voters.iter().any(|it| host.is_refused(it)) {
+        if self.has_refused_voter() {
             return Err("a core node runs a version that is too old for this one, and may still serve clients: see `skein cluster status`, and upgrade or stop it first".to_owned());
         }
         if !self.has_only_joining_nodes()
@@ -90,6 +90,12 @@ impl Consensus {
             "This node has recovered without a majority, as the first voter of a new configuration group"
         );
         Ok(version)
+    }
+
+    /// Such a voter is not lost, and may be in the majority.
+    fn has_refused_voter(&self) -> bool {
+        let voters = self.overview().voters;
+        voters.iter().any(|it| self.0.host.is_refused(it))
     }
 
     /// Whether every node of the partition map is down. The others have neither sessions nor all users, even if they are a majority.
@@ -152,7 +158,7 @@ impl Consensus {
             .map?
             .recover_after
             .or(default)
-            .filter(|_| is_first && !self.has_only_joining_nodes())
+            .filter(|_| is_first && !self.has_only_joining_nodes() && !self.has_refused_voter())
     }
 }
 
