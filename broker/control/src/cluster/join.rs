@@ -169,7 +169,8 @@ impl Cluster {
         }
         if other.levels.supported < FeatureLevel::OLDEST {
             let own = own.level.release.version.clone();
-            let reason = TooOld::Release { own, other: None }.to_string();
+            let too_old = TooOld::Release { own, other: None };
+            let reason = format!("{too_old}; remove any `cluster.max_feature_level`");
             return Err(JoinError::TooOld { address, reason });
         }
         own.level.levels().check(other.levels)?;

@@ -146,7 +146,7 @@ def test_the_api_reads_a_file_in_the_named_encoding(start):
     assert broker.client("a", user="北京", password=b"x").subscribe(("温度", 0)).codes[0] == 0
 
 
-def test_a_pem_file_loads_with_the_nul_that_mysql_appends_but_not_in_latin_1(broker, tmp_path):
+def test_a_pem_file_loads_with_the_nul_that_mysql_appends(broker, tmp_path):
     broker.expect_log("backend_down|bridge_down|config_refused")
     pem, file = (certificates() / "ca.pem").read_text() + "\0", tmp_path / "ca.pem"
     tls = {"cacertfile": str(file)}
@@ -165,6 +165,10 @@ def test_a_pem_file_loads_with_the_nul_that_mysql_appends_but_not_in_latin_1(bro
     file.write_text(pem * 2)
     for change in [*changes, {"connectors.http.inline": {"url": url, "ssl": {"cacertfile": pem * 2 + "\n\0\0"}}}]:
         ok(broker, "PUT", "/configs", change)
+    rows = [row for row in ok(broker, "GET", "/config/certificates")["data"] if row["key"].endswith("cacertfile")]
+    assert [len(row["certificates"]) for row in rows] == [2, 2, 2]
+    inline = {"backend": "http", "http": {"url": url, "cacertfile": pem * 2}}
+    ok(broker, "PUT", "/configs", {"authentication": [inline]})
     rows = [row for row in ok(broker, "GET", "/config/certificates")["data"] if row["key"].endswith("cacertfile")]
     assert [len(row["certificates"]) for row in rows] == [2, 2, 2]
 

@@ -69,6 +69,7 @@ mod tests {
                 {"resource": "connections", "used": 9, "limit": 10, "subject": "tcp:default"},
                 {"resource": "disk", "used": 99, "limit": 100},
             ]}),
+            json!({"node": "lost", "node_status": "stopped"}),
             json!({"node": "down", "node_status": "stopped"}),
         ];
         assert_eq!(
@@ -77,7 +78,7 @@ mod tests {
                 ["connections", "9", "10", "90 %", "b, tcp:default"],
                 ["memory", "2 KB", "none", "-", "a"],
                 ["disk", "0 B", "0 B", "100 %", "a"],
-                ["unknown", "-", "-", "-", "old, down"],
+                ["unknown", "-", "-", "-", "lost, down"],
             ]
         );
     }
