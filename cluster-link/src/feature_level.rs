@@ -24,7 +24,7 @@ impl FeatureLevel {
     pub const OLDEST: Self = Self(3);
 
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self(3);
+    pub const LATEST: Self = Self(4);
 }
 
 impl Default for FeatureLevel {
