@@ -166,7 +166,7 @@ impl Controller {
         let working = self.remaining().map(|it| it.registration.member).collect();
         self.exclusions
             .extend(self.monitor.judge(map, &working, &holders, now));
-        let mut cut_off = self.cut_off(map, &holders);
+        let mut cut_off = self.cut_off(map, &holders, now);
         let is_live = |id: &NodeId| map.is_live(self.heartbeats[id].1.registration.member);
         if !cut_off.iter().any(is_live) {
             self.connected_at = Some(now);
@@ -199,9 +199,10 @@ impl Controller {
     }
 
     /// One end of each broken link. The end with replicas stays, or else the one with fewer broken links to nodes like
-    /// itself, or else the one that is live already, so that the choice does not flap, or else the one with fewer
-    /// lossy paths, because a node's paths can begin to flap a whole timeout apart.
-    fn cut_off(&self, map: &PartitionMap, holders: &BTreeSet<NodeId>) -> Vec<NodeId> {
+    /// itself, or else the one that is live already, so that the choice does not flap, or else the one that still
+    /// reports, because a crash breaks links too, or else the one with fewer lossy paths, because a node's paths can
+    /// begin to flap a whole timeout apart.
+    fn cut_off(&self, map: &PartitionMap, holders: &BTreeSet<NodeId>, now: Instant) -> Vec<NodeId> {
         let is_empty = |it: &Heartbeat| !holders.contains(&it.node());
         let mut candidates: Vec<_> = self.remaining().collect();
         candidates.sort_by_cached_key(|candidate| {
@@ -209,10 +210,12 @@ impl Controller {
                 .remaining()
                 .filter(|it| is_empty(it) == is_empty(candidate));
             let broken = alike.filter(|it| it.is_cut_off_from(candidate));
+            let silence = now.since(self.heartbeats[&candidate.node()].0);
             (
                 is_empty(candidate),
                 broken.count(),
                 !map.is_live(candidate.registration.member),
+                silence >= self.failover_timeout / 4,
                 candidate.health.lossy_paths,
             )
         });

@@ -105,6 +105,24 @@ fn a_single_broken_link_is_judged_once_others_could_have_been_reported() {
     assert_eq!(report(later, &[2]), [Command::MarkFailed(member(2))]);
 }
 
+/// A path that has been lossy counts as broken at its next loss, long before a crashed node's heartbeat expires.
+#[test]
+fn a_link_that_a_crash_breaks_is_blamed_on_the_silent_end() {
+    for (crashed, healthy) in [(1, 2), (2, 1)] {
+        let (map, mut controller) = (new_map(1, 3), Controller::new(TIMEOUT, Instant::ZERO));
+        let mut commands = Vec::new();
+        for node in 1..=3 {
+            controller.handle_heartbeat(heartbeat(node, &[]), Instant::ZERO);
+        }
+        controller.reconcile(&map, Instant::ZERO, &mut commands);
+        let now = Instant::ZERO + TIMEOUT / 3;
+        controller.handle_heartbeat(heartbeat(healthy, &[crashed]), now);
+        controller.handle_heartbeat(heartbeat(3, &[]), now);
+        controller.reconcile(&map, now, &mut commands);
+        assert_eq!(commands, [Command::MarkFailed(member(crashed))]);
+    }
+}
+
 /// Applies the commands of a controller that hears from the first `live` nodes, and returns the suspended partitions.
 fn suspended_at(
     controller: &mut Controller,
