@@ -56,6 +56,9 @@ struct Node {
     registration: Registration,
     failed: bool,
     generation: Version,
+    /// The version since which it has been live, once a lost leadership has begun a later generation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    live_since: Option<Version>,
 }
 
 impl PartitionMap {
@@ -171,6 +174,15 @@ impl PartitionMap {
     pub fn generation(&self, id: NodeId) -> Option<Version> {
         let node = self.nodes.get(&id)?;
         (!node.failed).then_some(node.generation)
+    }
+
+    /// The epoch since which a node has been live continuously. Below [`FeatureLevel::LIVE_SINCE`] it can be a later one.
+    #[must_use]
+    pub fn live_since(&self, id: NodeId) -> Option<Epoch> {
+        let node = self.nodes.get(&id).filter(|it| !it.failed)?;
+        let since = node.live_since.unwrap_or(node.generation).as_epoch();
+        // A failure ends all of its leader epochs.
+        self.appointments(id).chain([since]).min()
     }
 
     /// The lowest leader epoch among the partitions that a node leads.
@@ -292,11 +304,13 @@ impl PartitionMap {
                 }
             }
         });
-        let unbroken = self.generation(member.node).filter(|_| !restarted);
+        let known = self.nodes.get(&member.node);
+        let unbroken = known.filter(|it| !it.failed && !restarted);
         let node = Node {
             registration,
             failed: false,
-            generation: unbroken.unwrap_or(Version(self.version.0 + 1)),
+            generation: unbroken.map_or(Version(self.version.0 + 1), |it| it.generation),
+            live_since: unbroken.and_then(|it| it.live_since),
         };
         self.nodes.insert(member.node, node);
         Ok(())

@@ -1,6 +1,6 @@
 //! Planned changes of a partition's leader and replicas.
 
-use cluster_link::NodeId;
+use cluster_link::{FeatureLevel, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::{Leader, MapError, Member, PartitionId, PartitionMap, Version, encoding};
@@ -104,9 +104,12 @@ impl PartitionMap {
         self.epoch = epoch;
         if let Some(previous) = partition.leader.replace(Leader { member, epoch }) {
             partition.revision += 1;
-            self.nodes
-                .entry(previous.member.node)
-                .and_modify(|node| node.generation = version);
+            self.nodes.entry(previous.member.node).and_modify(|node| {
+                if self.level >= FeatureLevel::LIVE_SINCE {
+                    node.live_since.get_or_insert(node.generation);
+                }
+                node.generation = version;
+            });
         }
     }
 }

@@ -36,7 +36,7 @@ impl PartitionMap {
         self.importing.retain(|id| survivors.contains(id));
         self.nodes.retain(|id, _| survivors.contains(id));
         for node in self.nodes.values_mut() {
-            node.generation = self.version;
+            (node.generation, node.live_since) = (self.version, None);
         }
         // Even an entry that is not applied here yet cannot have taken such a survivor out of the ISR.
         let stays = |id| {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_link::link::{DeliveryTag, Epoch};
 use cluster_link::{NodeId, Peer};
-use shard_replication::{Member, PartitionMap};
+use shard_replication::PartitionMap;
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
@@ -35,8 +35,6 @@ pub(super) struct Absence {
     recovery: Range<Instant>,
     /// The last time at which it was paused, cut off or marked as failed.
     end: Instant,
-    /// Whether it has noticed an absence since it last began to route.
-    is_noticed: bool,
     /// The connections whose PUBLISH waits after a pause.
     held: BTreeSet<ConnectionKey>,
     /// The latest epoch in which each node was marked as failed. At [`FAILURES_MAX`], removed nodes are forgotten.
@@ -59,7 +57,7 @@ impl Absence {
     fn handle_pause(&mut self, length: Duration, now: Instant) -> bool {
         // The other nodes count from the last heartbeat before the pause.
         if length >= self.failover_timeout * 3 / 4 {
-            (self.resumed_at, self.is_noticed) = (now, true);
+            self.resumed_at = now;
         }
         let is_long = length >= self.failover_timeout;
         if is_long {
@@ -80,7 +78,6 @@ impl Absence {
 
     /// Records whether the shard is isolated. Returns true after each failover timeout for which that lasts.
     pub(super) fn set_isolated(&mut self, is_isolated: bool, now: Instant) -> bool {
-        self.is_noticed |= is_isolated;
         let since = is_isolated.then(|| self.isolated_since.unwrap_or(now));
         let is_due = since.is_some_and(|it| now.since(it) >= self.failover_timeout);
         self.isolated_since = if is_due { Some(now) } else { since };
@@ -125,14 +122,7 @@ impl Absence {
     }
 
     /// Records which nodes a map has marked as failed.
-    pub(super) fn handle_map(
-        &mut self,
-        before: Option<&PartitionMap>,
-        map: &PartitionMap,
-        own: Member,
-    ) {
-        self.is_noticed |=
-            !map.is_live(own) || before.is_some_and(|it| may_hide_failure(it, map, own.node));
+    pub(super) fn handle_map(&mut self, map: &PartitionMap) {
         if self.failures.len() >= FAILURES_MAX {
             self.failures
                 .retain(|node, _| map.registration(*node).is_some());
@@ -140,20 +130,6 @@ impl Absence {
         self.failures
             .extend(map.failed_nodes().map(|it| (it, map.epoch())));
     }
-
-    /// Records that the shard begins to route, and returns whether it has noticed an absence since the last time.
-    pub(super) fn take_noticed(&mut self) -> bool {
-        core::mem::take(&mut self.is_noticed)
-    }
-}
-
-/// Whether a version between two maps may have marked a node as failed. One that is being evacuated loses its partitions anyway.
-fn may_hide_failure(before: &PartitionMap, map: &PartitionMap, node: NodeId) -> bool {
-    let is_evacuated = map.live_node(node).is_some_and(|it| it.weight == 0)
-        && before.first_appointment(node).is_some();
-    before.version().0 + 1 < map.version().0
-        && before.generation(node) != map.generation(node)
-        && !is_evacuated
 }
 
 impl Replicated {

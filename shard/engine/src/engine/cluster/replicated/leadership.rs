@@ -61,7 +61,7 @@ impl Engine {
             self.clients.cluster.filter_mut().forget_unreplicated();
         }
         state.settings.generation.update(&map, own);
-        state.absence.handle_map(state.store.map(), &map, own);
+        state.absence.handle_map(&map);
         state
             .kept_filters
             .handle_map(state.settings.generation.stamp());
@@ -394,13 +394,10 @@ impl Engine {
             state.will_scan.request();
         }
         let has_routed = state.producer.view().own_stamp().is_some();
-        let may_have_failed =
-            has_routed && !state.producer.is_live(state.settings.generation.stamp());
-        if may_have_failed {
+        let was_absent = has_routed && !state.producer.is_live(state.settings.generation.stamp());
+        if was_absent {
             state.note_absence(now);
         }
-        // The map does not tell a failure from the balancer taking all of a node's partitions.
-        let was_absent = state.absence.take_noticed() && may_have_failed;
         let publishers = was_absent.then(|| self.void_unacknowledged());
         let state = self.cluster.replication();
         state.producer.set_view(view);

@@ -45,6 +45,8 @@ pub(super) struct Destination {
     pub(super) last_leader_epoch: Option<Epoch>,
     /// The lowest leader epoch of its node.
     pub(super) first_leader_epoch: Option<Epoch>,
+    /// The epoch since which its node has been live.
+    live_since: Epoch,
 }
 
 impl View {
@@ -62,10 +64,12 @@ impl View {
             let stamp = Stamp::expected(map, node)?;
             let last_leader_epoch = map.last_appointment(node);
             let first_leader_epoch = map.first_appointment(node);
+            let live_since = map.live_since(node)?;
             let destination = |id| Destination {
                 id,
                 node,
                 stamp,
+                live_since,
                 last_leader_epoch,
                 first_leader_epoch,
             };
@@ -130,27 +134,12 @@ impl View {
     pub(super) fn stays_live(&self, id: ShardId, later: &Self) -> bool {
         later
             .destination(id)
-            .is_some_and(|it| self.is_continued_by(id, Some(it.stamp), it.first_leader_epoch))
+            .is_some_and(|it| it.live_since <= self.epoch)
     }
 
     /// The same for this node, until a later map.
     pub(super) fn stays_live_in(&self, map: &PartitionMap, own: Member) -> bool {
-        map.is_live(own)
-            && self.is_continued_by(
-                ShardId(0),
-                Stamp::expected(map, own.node),
-                map.first_appointment(own.node),
-            )
-    }
-
-    /// A failure ends a node's generation and all its leader epochs, so it has had none if one of them lasts.
-    fn is_continued_by(
-        &self,
-        id: ShardId,
-        stamp: Option<Stamp>,
-        first_leader_epoch: Option<Epoch>,
-    ) -> bool {
-        self.stamp(id) == stamp || first_leader_epoch.is_some_and(|it| it <= self.epoch)
+        map.is_live(own) && map.live_since(own.node).is_some_and(|it| it <= self.epoch)
     }
 
     pub(super) fn stamp(&self, id: ShardId) -> Option<Stamp> {
@@ -172,6 +161,7 @@ impl View {
             stamp,
             last_leader_epoch: Some(epoch),
             first_leader_epoch: Some(epoch),
+            live_since: epoch,
         };
         Self {
             epoch,
