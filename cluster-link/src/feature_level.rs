@@ -23,11 +23,11 @@ impl FeatureLevel {
     /// The lowest level at which this version serves clients: that of the previous release. A stored map is raised to it first.
     pub const OLDEST: Self = Self(3);
 
-    /// The partition map records since when a node has been live, apart from its generation.
-    pub const LIVE_SINCE: Self = Self(4);
-
     /// The highest level that this version supports.
     pub const LATEST: Self = Self(4);
+
+    /// The partition map records since when a node has been live, apart from its generation.
+    pub const LIVE_SINCE: Self = Self(4);
 }
 
 impl Default for FeatureLevel {

@@ -200,7 +200,7 @@ fn protocol_keys_reach_the_engine() {
         ("mqtt.mqueue_priorities", "{\"a/b\" = 9}"),
         ("mqtt.mqueue_default_priority", "highest"),
         ("mqtt.overlapping_subscriptions", "each"),
-        ("mqtt.subscribe_wait", "cluster"),
+        ("mqtt.subscribe_wait", "node"),
         ("mqtt.response_information", "\"reply/\""),
         ("retainer.enable", "false"),
     ])
@@ -234,7 +234,7 @@ fn protocol_keys_reach_the_engine() {
         "{priorities}"
     );
     assert_eq!(mqtt.overlap, Overlap::Each);
-    assert!(mqtt.subscribe_everywhere);
+    assert!(!mqtt.subscribe_everywhere);
     assert_eq!(connect.response_information.as_deref(), Some("reply/"));
     assert!(!connect.retain_available);
 }

@@ -20,7 +20,6 @@ const CONFIG: &str = r#"
 node.name = "node{port}"
 cluster.bind = "127.0.0.1:{port3}"
 cluster.key_file = "SECRETS/cluster.key"
-mqtt.subscribe_wait = cluster
 "#;
 
 /// The self-signed certificate is also the CA.

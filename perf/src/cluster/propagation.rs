@@ -16,7 +16,7 @@ const SUBSCRIBES_PER_S: u32 = 1_000;
 const FILTERS_PER_CLIENT: usize = 10_000;
 const CONCURRENT_CLIENTS: usize = 10;
 
-/// The p50 and p99 of SUBACK latency in seconds. With `mqtt.subscribe_wait = cluster`, that is an
+/// The p50 and p99 of SUBACK latency in seconds. That is an
 /// upper bound on propagation latency.
 pub(super) fn latency(bench: &Bench, links: LinkOptions, seconds: u32) -> Result<[f64; 2]> {
     let nodes = Nodes::form(bench, links, 2)?;

@@ -23,9 +23,8 @@ const SHARDS: usize = 6;
 /// Few, so that the cluster is balanced soon.
 const PARTITIONS: usize = 3 * NODES * SHARDS;
 
-/// SUBACK waits as it does by default, and a busy machine refuses no clients.
+/// A busy machine refuses no clients.
 const CONFIG: &str = "
-mqtt.subscribe_wait = node
 overload_protection.enable = false
 ";
 

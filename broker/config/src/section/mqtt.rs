@@ -92,9 +92,9 @@ section! {
         overlapping_subscriptions: Overlapping = "one",
         /// Do not deliver messages back to the MQTT 3.x client that published them, like No Local in MQTT 5.0.
         ignore_loop_deliver: bool = "false",
-        /// When SUBACK is sent: once the client's `node` has the subscription, or once all nodes of the `cluster` have it. The latter takes
-        /// a few milliseconds, and up to two seconds while a node does not respond.
-        subscribe_wait: SubscribeWait = "node",
+        /// When SUBACK is sent: once all nodes of the `cluster` have the subscription, or already when the client's `node` has it. With
+        /// `node`, the client can miss messages that other nodes get in the next milliseconds.
+        subscribe_wait: SubscribeWait = "cluster",
         /// Client attributes, computed at connect and kept for the connection; at most 16. They can be used in ACL rules, backend requests,
         /// mount points and `tenants`.
         client_attrs_init: Vec<ClientAttributeConfig>,

@@ -381,8 +381,8 @@ def test_a_node_that_is_catching_up_misses_no_retained_message(nodes):
 
 
 def test_suback_that_all_nodes_stand_by(start, tmp_path, idle):
-    """With `subscribe_wait = cluster` nothing is missed that is published elsewhere after SUBACK, or retained before."""
-    nodes = form(start, tmp_path, idle, {"mqtt.subscribe_wait": "cluster"})
+    """Nothing is missed that is published elsewhere after SUBACK, or retained before."""
+    nodes = form(start, tmp_path, idle)
     clients = [broker.client(f"c{number}") for number, broker in enumerate(nodes)]
     for round in range(60):
         subscriber, publisher = clients[round % NODES], clients[(round + 1) % NODES]

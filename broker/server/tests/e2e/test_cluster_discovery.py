@@ -95,7 +95,7 @@ def test_seeds_and_the_weight_follow_a_change(lonely):
 
 
 def test_how_long_nodes_take_to_know_of_each_other_is_measured(start, tmp_path, idle):
-    one, *_ = form(start, tmp_path, idle, {"mqtt.subscribe_wait": "cluster"})
+    one, *_ = form(start, tmp_path, idle)
     until(lambda: one.metrics()["skein_cluster_settling_seconds_count"] > 0, "the shard knows all nodes", 30)
     before = one.metrics()["skein_cluster_subscription_seconds_count"]
     one.client("c").subscribe(("known/+", 1))

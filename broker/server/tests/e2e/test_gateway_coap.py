@@ -99,7 +99,7 @@ def test_aiocoap_to_and_from_an_mqtt_client(start):
 
 def test_across_a_cluster(start, tmp_path, idle):
     settings, port = gateway("coap")
-    nodes = form(on_first_node(start, settings), tmp_path, idle, {"mqtt.subscribe_wait": "cluster"})
+    nodes = form(on_first_node(start, settings), tmp_path, idle)
     peer = nodes[1].client("peer")
     peer.subscribe(("up/x", 1))
     reach(nodes[0].client("probe"), peer, "up/x")

@@ -168,7 +168,7 @@ def test_a_bad_definition_names_its_file(idle, tmp_path):
 
 def test_across_a_cluster(start, device, tmp_path, idle):
     settings, port = gateway("lwm2m")
-    nodes = form(on_first_node(start, settings), tmp_path, idle, {"mqtt.subscribe_wait": "cluster"})
+    nodes = form(on_first_node(start, settings), tmp_path, idle)
     peer, local = application(nodes[1]), nodes[0].client("local")
     reach(local, peer, "lwm2m/dev/up/probe")
     # With a subscriber on the gateway's node, the route exists before the device does.

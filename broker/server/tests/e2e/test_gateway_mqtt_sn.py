@@ -181,7 +181,7 @@ def test_a_datagram_right_behind_a_change_of_port_arrives(start, device):
 
 def test_across_a_cluster(start, device, tmp_path, idle):
     settings, port = gateway("mqttsn")
-    nodes = form(on_first_node(start, settings), tmp_path, idle, {"mqtt.subscribe_wait": "cluster"})
+    nodes = form(on_first_node(start, settings), tmp_path, idle)
     peer = nodes[1].client("peer")
     peer.subscribe(("up/x", 1))
     reach(nodes[0].client("probe"), peer, "up/x")

@@ -235,7 +235,7 @@ def test_a_gateway_has_its_own_authenticators_and_shares_the_acl(start, tmp_path
 
 
 def test_messages_cross_a_cluster(start, tmp_path, idle):
-    nodes = form(start, tmp_path, idle, {"mqtt.subscribe_wait": "cluster"})
+    nodes = form(start, tmp_path, idle)
     port = free_port()
     nodes[1].ask("PUT", "/api/v5/configs?node=n1", {f"{LISTENER}.bind": f"{HOST}:{port}"})
     connection, mqtt = stomp.Connection12([(HOST, port)]), nodes[0].client("m")

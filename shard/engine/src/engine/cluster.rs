@@ -8,7 +8,7 @@
 //! | Module | Subject |
 //! | --- | --- |
 //! | `interface` | **all that the rest of the engine calls**; start here |
-//! | `members`, `rpc` | membership, RPCs between shards |
+//! | `members`, `liveness`, `rpc` | membership, failed nodes, RPCs between shards |
 //! | `link` | frames to and from a node |
 //! | `interest` | which filters each node subscribes to |
 //! | `barrier` | cluster-wide flush barriers |
@@ -23,6 +23,7 @@ mod evacuation;
 mod interest;
 mod interface;
 mod link;
+mod liveness;
 mod members;
 mod replicated;
 mod retained;
@@ -37,10 +38,11 @@ use cluster_link::{Peer, PeerSet};
 use shard_topics::node_shard;
 use wire_message::{Instant, Message, ShardId, TopicFilter};
 
-use self::barrier::{BarrierContext, Barriers};
+use self::barrier::Barriers;
 use self::evacuation::Evacuator;
 use self::interest::InterestScans;
-use self::link::InboundLinks;
+use self::link::{InboundLinks, Receipts};
+use self::liveness::Liveness;
 use self::members::Members;
 use self::replicated::Replicated;
 use self::retained::{Replicas, Replicator};
@@ -48,8 +50,7 @@ use self::rpc::RpcSender;
 use self::ticker::{TICK, Ticker};
 use super::Engine;
 use crate::clients::TimerId;
-use crate::interface::{Input, NotRetained, Outputs, RingMessage};
-use crate::metrics::Discard;
+use crate::interface::{NotRetained, Outputs};
 use crate::settings::ShardInfo;
 
 pub(crate) use self::interface::{RetainedEvent, SessionEvent, ShardEvent, TransportEvent};
@@ -62,12 +63,14 @@ pub use self::replicated::fuzz;
 #[derive(Debug)]
 pub(crate) struct Cluster {
     members: Members,
+    liveness: Liveness,
     /// Remote shards that were asked for their interest, and have not answered.
     interest_requests: BTreeSet<(Peer, ShardId)>,
     scans: InterestScans,
     barriers: Barriers,
     ticker: Ticker,
     inbound_links: InboundLinks,
+    receipts: Receipts,
     /// Present while this node is being evacuated.
     evacuation: Option<Box<Evacuator>>,
     /// Nodes that this shard cannot reach. They exert no backpressure.
@@ -82,11 +85,13 @@ impl Cluster {
     pub(crate) fn new(info: &ShardInfo) -> Self {
         Self {
             members: Members::new(info),
+            liveness: Liveness::default(),
             interest_requests: BTreeSet::new(),
             scans: InterestScans::default(),
             barriers: Barriers::default(),
             ticker: Ticker::new(),
             inbound_links: InboundLinks::new(info),
+            receipts: Receipts::default(),
             evacuation: None,
             away: PeerSet::EMPTY,
             replicas: Replicas::new(info),
@@ -127,10 +132,7 @@ impl Engine {
             self.clients.schedule(now + TICK, TimerId::Cluster);
         }
         self.cluster.members.update(members, now);
-        let context = BarrierContext::new(&self.cluster.members, &self.info.versions, now);
-        if self.cluster.barriers.skip_absent(context) {
-            self.end_barrier(now, out);
-        }
+        self.update_liveness(now, out);
     }
 
     /// Records the convergence time once the interest of all live nodes has arrived.
@@ -186,51 +188,6 @@ impl Engine {
         let has_work = self.has_tick_work(now);
         if let Some(at) = self.cluster.ticker.end_turn(has_work, now) {
             self.clients.schedule(at, TimerId::Cluster);
-        }
-    }
-
-    /// Queues or drops an entry for a node.
-    pub fn push_to_node(
-        &mut self,
-        link: &mut OutboundLink,
-        mut entry: RingMessage,
-        now: Instant,
-    ) -> Placed {
-        let must_keep = self.cluster.stamp_entry(&mut entry);
-        if !must_keep && link.is_overflowing() {
-            let count = entry.acknowledged_messages();
-            self.clients
-                .counters
-                .discard(Discard::NodeUnreachable, count, "");
-        }
-        link.push(entry, must_keep, self.info.clock, now)
-    }
-
-    /// Marks a node as unreachable, so that it exerts no backpressure until it reconnects.
-    pub fn mark_node_away(&mut self, link: &mut OutboundLink, now: Instant) {
-        if let Some(dropped) = link.mark_away(now) {
-            self.cluster.away.insert(link.peer());
-            self.clients.counters.messages_nodes_dropped += dropped;
-        }
-    }
-
-    /// Applies a link's acknowledgements and free space. Call it every turn.
-    pub fn serve_node(&mut self, link: &mut OutboundLink, now: Instant, out: &mut Outputs) {
-        link.refresh(&self.cluster.members, now);
-        let peer = link.peer();
-        if link.is_lost(now) {
-            self.mark_node_away(link, now);
-        }
-        if !link.is_away() {
-            self.cluster.away.remove(peer);
-        }
-        let node = self.node_shard(peer);
-        if let Some(slots) = link.poll_room() {
-            self.handle_input(Input::Room { to: node, slots }, now, out);
-        }
-        if let Some(through) = link.poll_acknowledged() {
-            let from = node;
-            self.handle_input(Input::Durable { from, through }, now, out);
         }
     }
 

@@ -170,15 +170,18 @@ impl Engine {
         let mut fan_out = FanOut::new((run.packets, run.count), &first, &run.origin, topic);
         clients.counters.messages_publish += u64::from(run.count);
         run.count_in(&mut clients.counters, first.qos);
-        if !(is_stored && is_local) {
+        if !is_stored {
             clients.deliver_run(&mut fan_out, receivers, &mut self.refused, out);
         }
-        if is_stored || retained.is_some() || run.has_ack_queue {
+        let may_await_nodes =
+            !is_local && first.qos != Qos::AtMostOnce && self.cluster.is_replicated();
+        if is_stored || may_await_nodes || retained.is_some() || run.has_ack_queue {
             let mut waits = retained.cloned().unwrap_or_default();
-            if is_stored && is_local {
+            if is_stored {
                 waits.join(&clients.store_run(&fan_out, receivers, &mut self.refused, out));
-            } else if is_stored && clients.is_strict(key) {
-                rings.await_collected(&route.persistent, &mut waits);
+            } else if may_await_nodes && clients.is_strict(key) {
+                let expect = |entry| self.cluster.expect_receipt(entry, Some(key), clients.now);
+                rings.await_collected(&route.shards, expect, &mut waits);
             }
             clients.acknowledge_run_after(run, ReasonCode::Success, waits, out);
         } else {
@@ -322,7 +325,7 @@ impl Engine {
     }
 }
 
-/// Whether a run can be forwarded as one block: its messages have the same destinations, and no other local shard stores them.
+/// Whether a run can be forwarded as one block: its messages have the same destinations, and no other shard stores them.
 /// Blocks for other nodes must have neither RETAIN nor properties.
 #[inline]
 fn can_send_as_block(
@@ -335,6 +338,6 @@ fn can_send_as_block(
     route.groups.is_empty()
         && (is_local
             || !route.shards.is_empty()
-                && (!is_stored || route.persistent.iter().all(is_node))
+                && !is_stored
                 && (first.is_plain() || !route.shards.iter().any(is_node)))
 }

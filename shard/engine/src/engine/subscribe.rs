@@ -166,8 +166,12 @@ impl Engine {
             items.push(item);
         }
         self.count_subscribe(&items);
-        let waits = wait_property(subscribe)
-            .unwrap_or_else(|| self.clients.mqtt_of(session).subscribe_everywhere);
+        let waits = self.cluster.is_joined()
+            && wait_property(subscribe).unwrap_or_else(|| {
+                // A stored session has missed nothing for the filters that it repeats.
+                self.clients.mqtt_of(session).subscribe_everywhere
+                    && !(self.clients.stored(session).is_some() && self.has_all(session, &items))
+            });
         let reply = (Reply::Suback(subscribe.packet_id), waits);
         self.start_subscribing(key, session, reply, items, now, out);
         Step::Done
@@ -186,11 +190,7 @@ impl Engine {
         let items =
             items.map(|requested| self.check_subscription(session, requested, Ok(()), None));
         let items: Vec<_> = items.collect();
-        let is_known = |item: &Item| {
-            let id = self.router.index().find(target(&item.text));
-            id.is_some_and(|id| self.router.subscription(id, session).is_some())
-        };
-        let reply = if items.iter().all(|it| it.code.is_error() || is_known(it)) {
+        let reply = if self.has_all(session, &items) {
             self.release_connack(key, now, out);
             (Reply::None, false)
         } else {
@@ -198,6 +198,14 @@ impl Engine {
             (Reply::Connack, self.clients.stored(session).is_none())
         };
         self.start_subscribing(key, session, reply, items, now, out);
+    }
+
+    /// Whether a session subscribes to all accepted filters already.
+    fn has_all(&self, session: SessionKey, items: &[Item]) -> bool {
+        items.iter().filter(|it| !it.code.is_error()).all(|item| {
+            let id = self.router.index().find(target(&item.text));
+            id.is_some_and(|id| self.router.subscription(id, session).is_some())
+        })
     }
 
     /// Subscribes a client on an operator's request. Returns the SUBACK reason code.

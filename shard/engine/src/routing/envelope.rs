@@ -129,6 +129,11 @@ impl<'a> Envelope<'a> {
         &self.message
     }
 
+    /// Whether an acknowledgement waits for the message.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.is_urgent && self.message.qos != Qos::AtMostOnce
+    }
+
     /// The dedup records of attempts before a crash.
     pub(crate) fn earlier_records(&self) -> &[StoredReceipt] {
         self.dedup

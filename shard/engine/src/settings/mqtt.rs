@@ -93,7 +93,7 @@ impl Default for MqttSettings {
             payload_format_validated: false,
             overlap: Overlap::default(),
             ignore_loop_deliver: false,
-            subscribe_everywhere: false,
+            subscribe_everywhere: true,
             flapping: None,
             shared_limits: None,
         }

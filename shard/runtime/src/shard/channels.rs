@@ -54,6 +54,14 @@ impl Shard {
         if let Some(replicated) = self.replicated() {
             replicated.channels.set_readable(readable);
             for to in replicated.channels.sweep(replicated.failover_timeout, now) {
+                // A silent node may be absent, and must get the chance to void what it has sent.
+                let channel = self.replicated().and_then(|it| it.channels.get_mut(to));
+                if let Some(peer) = channel
+                    .filter(|it| it.handle.is_open())
+                    .map(|it| it.key.peer)
+                {
+                    self.close_links(peer);
+                }
                 self.close_channel(to);
             }
         }

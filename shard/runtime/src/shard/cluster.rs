@@ -235,14 +235,21 @@ impl Shard {
 
     /// Stops waiting for a node, and closes its connections because they may hang.
     fn mark_node_down(&mut self, peer: Peer) {
+        self.close_links(peer);
+        let now = self.state.now;
+        if let Some(cluster) = &mut self.cluster {
+            self.engine
+                .mark_node_away(&mut cluster.outbound(peer, now).0.link, now);
+        }
+    }
+
+    /// Closes the connections of both directions, so that what they still hold is never read. The links resume on new ones.
+    pub(super) fn close_links(&mut self, peer: Peer) {
         self.expect_node(peer);
         let was_open = self.close_outbound(peer);
-        let now = self.state.now;
         let Some(cluster) = &mut self.cluster else {
             return;
         };
-        self.engine
-            .mark_node_away(&mut cluster.outbound(peer, now).0.link, now);
         if was_open {
             cluster.mailbox.report_lost(peer);
         }

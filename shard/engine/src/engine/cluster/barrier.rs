@@ -8,18 +8,19 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use cluster_link::Peer;
 use cluster_link::link::{BarrierRequest, Rpc};
+use cluster_link::{Peer, PeerSet};
 use shard_topics::RouteVersions;
 use store_model::UnixMillis;
 use wire_message::{Instant, ShardId};
 
+use super::liveness::Liveness;
 use super::members::Members;
 use super::rpc::RpcSender;
 use crate::interface::{Address, Outputs, RequestId};
 
 /// How long a barrier waits for a node that is up according to gossip but sends nothing to any
-/// shard. Local shards, and nodes still sending their backlog, do not time out.
+/// shard. Local shards, nodes that are live in the map, and nodes still sending their backlog, do not time out.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A continuation: what is done when a barrier has completed.
@@ -114,7 +115,7 @@ impl Barriers {
         self.number == number && self.missing.remove(&from)
     }
 
-    /// Stops waiting for nodes that are down. Returns whether a barrier is open.
+    /// Stops waiting for nodes that are down or failed. Returns whether a barrier is open.
     pub(super) fn skip_absent(&mut self, context: BarrierContext<'_>) -> bool {
         if !self.is_idle() {
             let participants = context.participants();
@@ -130,7 +131,7 @@ impl Barriers {
         sender: &mut RpcSender<'_>,
         out: &mut Outputs,
     ) -> bool {
-        let BarrierContext { versions, now, .. } = context;
+        let now = context.now;
         if now.since(self.since) < TIMEOUT {
             return false;
         }
@@ -139,7 +140,7 @@ impl Barriers {
         self.missing.retain(|from| {
             let node = from.node;
             participants.contains(from)
-                && node.is_none_or(|peer| is_peer_active(versions, peer, now))
+                && node.is_none_or(|peer| context.is_active(peer) || context.is_reliable(peer))
         });
         // The request is lost if there was no connection to the node then.
         self.send(now, sender, out);
@@ -167,31 +168,38 @@ impl Barriers {
 /// What barriers read of their shard during one call.
 #[derive(Clone, Copy)]
 pub(super) struct BarrierContext<'a> {
-    members: &'a Members,
-    versions: &'a RouteVersions,
-    now: Instant,
+    pub(super) members: &'a Members,
+    pub(super) liveness: &'a Liveness,
+    /// The nodes whose links are lost.
+    pub(super) away: PeerSet,
+    pub(super) versions: &'a RouteVersions,
+    pub(super) now: Instant,
 }
 
-impl<'a> BarrierContext<'a> {
-    pub(super) const fn new(
-        members: &'a Members,
-        versions: &'a RouteVersions,
-        now: Instant,
-    ) -> Self {
-        Self {
-            members,
-            versions,
-            now,
-        }
+impl BarrierContext<'_> {
+    /// All other shards that are up and have not failed, plus those of active nodes, which may be sending their backlog.
+    pub(super) fn participants(self) -> BTreeSet<Address> {
+        let has_failed = |peer| self.liveness.is_failed(self.members.node_shard(peer));
+        let mut others = self.members.others();
+        others.retain(|it| !it.node.is_some_and(has_failed));
+        let active = self
+            .members
+            .linked()
+            .iter()
+            .filter(|it| self.is_active(*it));
+        let active = active.flat_map(|peer| self.members.shards_of(peer));
+        others.into_iter().chain(active).collect()
     }
 
-    /// All other shards that are up, plus those of active nodes that gossip has not reported yet,
-    /// which may be sending their backlog.
-    pub(super) fn participants(self) -> BTreeSet<Address> {
-        let nodes = self.members.linked().iter();
-        let active = nodes.filter(|peer| is_peer_active(self.versions, *peer, self.now));
-        let active = active.flat_map(|peer| self.members.shards_of(peer));
-        self.members.others().into_iter().chain(active).collect()
+    fn is_active(self, peer: Peer) -> bool {
+        is_peer_active(self.versions, peer, self.now)
+    }
+
+    /// Whether a silent node will answer, or else it or this node will be marked as failed or down.
+    fn is_reliable(self, peer: Peer) -> bool {
+        self.liveness.is_own_live()
+            && self.liveness.is_live(self.members.node_shard(peer))
+            && !self.away.contains(peer)
     }
 }
 

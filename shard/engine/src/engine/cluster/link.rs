@@ -3,8 +3,11 @@
 mod codec;
 mod inbound;
 mod outbound;
+mod receipts;
 mod receive;
 mod route;
+mod send;
 
 pub(crate) use self::inbound::InboundLinks;
 pub use self::outbound::{Origin, OutboundLink, Placed};
+pub(super) use self::receipts::{Expected, Receipts};

@@ -3,10 +3,11 @@
 use cluster_link::Peer;
 use cluster_link::link::{BarrierAck, Content, Rpc};
 use shard_replication::Stamp;
-use shard_topics::node_shard;
+use shard_topics::{RouteVersions, node_shard};
 use wire_message::{Instant, ShardId};
 
-use super::barrier::{AfterBarrier, BarrierContext};
+use super::Cluster;
+use super::barrier::{AfterBarrier, BarrierContext, Barriers};
 use super::members::Members;
 use crate::engine::Engine;
 use crate::interface::{Address, InterestUpdate, Outputs, RingMessage, RingReply, RpcEnvelope};
@@ -61,6 +62,23 @@ impl<'a> RpcSender<'a> {
     fn ring(&self, to: Address) -> ShardId {
         let shards = self.members.own_shards();
         to.node.map_or(to.shard, |peer| node_shard(peer, shards))
+    }
+}
+
+impl Cluster {
+    const fn barriers<'a>(
+        &'a mut self,
+        versions: &'a RouteVersions,
+        now: Instant,
+    ) -> (&'a mut Barriers, BarrierContext<'a>) {
+        let context = BarrierContext {
+            members: &self.members,
+            liveness: &self.liveness,
+            away: self.away,
+            versions,
+            now,
+        };
+        (&mut self.barriers, context)
     }
 }
 
@@ -167,9 +185,17 @@ impl Engine {
         self.send_rpc(to, Rpc::BarrierAck(BarrierAck { number }), now, out);
     }
 
+    /// Ends the open barrier if it waits only for nodes that are down or have failed.
+    pub(super) fn skip_absent_nodes(&mut self, now: Instant, out: &mut Outputs) {
+        let (barriers, context) = self.cluster.barriers(&self.info.versions, now);
+        if barriers.skip_absent(context) {
+            self.end_barrier(now, out);
+        }
+    }
+
     pub(super) fn tick_barriers(&mut self, now: Instant, out: &mut Outputs) {
-        let (members, barriers) = (&self.cluster.members, &mut self.cluster.barriers);
-        let context = BarrierContext::new(members, &self.info.versions, now);
+        let (barriers, context) = self.cluster.barriers(&self.info.versions, now);
+        let members = context.members;
         if barriers.is_idle() {
             if barriers.has_next() {
                 self.begin_barrier(now, out);
@@ -201,8 +227,8 @@ impl Engine {
     fn begin_barrier(&mut self, now: Instant, out: &mut Outputs) {
         // Interest changes must precede the barrier.
         self.interest_sync().announce_interest(out);
-        let (members, barriers) = (&self.cluster.members, &mut self.cluster.barriers);
-        let context = BarrierContext::new(members, &self.info.versions, now);
+        let (barriers, context) = self.cluster.barriers(&self.info.versions, now);
+        let members = context.members;
         let sender = &mut RpcSender::new(members, &mut self.rings);
         let has_begun = barriers.begin(context, self.info.clock.at(now), sender, out);
         if has_begun {

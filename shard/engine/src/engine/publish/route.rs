@@ -192,6 +192,9 @@ impl Engine {
                 waits.add(shard, number);
             }
         }
+        if self.cluster.is_replicated() && envelope.is_awaited() {
+            self.cluster.await_receipts(&targets, &mut waits);
+        }
         Routed::Sent(any, waits)
     }
 
@@ -265,7 +268,12 @@ impl Engine {
             urgent: envelope.is_urgent,
         };
         if self.info.is_node(to) {
-            self.rings.push_now(to, RingMessage::Publish(publish), out)
+            let entry = self.rings.push_now(to, RingMessage::Publish(publish), out);
+            if envelope.is_awaited() {
+                let (publisher, now) = (envelope.waiting_publisher, self.clients.now);
+                self.cluster.expect_receipt((to, entry), publisher, now);
+            }
+            entry
         } else {
             self.rings.push_publish(to, publish, out)
         }

@@ -83,12 +83,20 @@ impl Rings {
         ring.pushed + 1
     }
 
-    /// Marks the open batches for these nodes as awaited, and adds their positions to `waits`.
-    pub(crate) fn await_collected(&mut self, nodes: &ShardSet, waits: &mut Watermarks) {
-        for node in nodes.iter() {
-            let ring = &mut self.peers[node.index()];
-            ring.is_awaited = true;
-            waits.add(node, ring.pushed + 1);
+    /// Adds to `waits` the open batches of those `targets` for which `expect` holds, given the batch's entry number.
+    #[inline(never)]
+    pub(crate) fn await_collected(
+        &mut self,
+        targets: &ShardSet,
+        mut expect: impl FnMut((ShardId, u64)) -> bool,
+        waits: &mut Watermarks,
+    ) {
+        for to in targets.iter() {
+            let ring = &mut self.peers[to.index()];
+            if expect((to, ring.pushed + 1)) {
+                ring.is_awaited = true;
+                waits.add(to, ring.pushed + 1);
+            }
         }
     }
 

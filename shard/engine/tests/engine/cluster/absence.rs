@@ -69,6 +69,67 @@ fn a_node_that_was_cut_off_delivers_nothing_that_it_has_not_acknowledged() {
 }
 
 #[test]
+fn a_clean_subscriber_gets_no_older_message_from_a_node_that_was_cut_off() {
+    // Alone, the message is forwarded as a packet. With a stored subscriber on its node or another, it is a transmission.
+    for stored_on in [None, Some(0), Some(1)] {
+        let mut nodes = cluster();
+        let (valve, _) = nodes.connect_clean(0, "valve");
+        nodes.subscribe(0, valve, "valve", Qos::AtLeastOnce);
+        if let Some(node) = stored_on {
+            let (log, _) = nodes.resume(node, &nodes.led_by(node, "log"));
+            nodes.subscribe(node, log, "valve", Qos::AtLeastOnce);
+        }
+        let (old, _) = nodes.connect_clean(AWAY, "controller");
+        nodes.brokers[AWAY].publish(old, "valve", "first", Qos::AtLeastOnce);
+        nodes.advance(SECOND);
+        assert!(is_acknowledged(&mut nodes, AWAY, old));
+        nodes.isolate(AWAY, true);
+        nodes.brokers[AWAY].publish(old, "valve", "open", Qos::AtLeastOnce);
+        nodes.fail(AWAY);
+        nodes.advance(SECOND);
+        repeat_elsewhere(&mut nodes, "controller");
+        rejoin(&mut nodes);
+        assert_eq!(nodes.brokers[0].payloads(valve), ["first", "open", "close"]);
+        assert!(!is_acknowledged(&mut nodes, AWAY, old) && nodes.brokers[AWAY].is_closed(old));
+    }
+}
+
+#[test]
+fn a_puback_waits_for_the_node_of_a_clean_subscriber_until_that_has_failed() {
+    let mut nodes = cluster();
+    let (valve, _) = nodes.connect_clean(AWAY, "valve");
+    nodes.subscribe(AWAY, valve, "valve", Qos::AtLeastOnce);
+    let (lamp, _) = nodes.connect_clean(1, "lamp");
+    nodes.subscribe(1, lamp, "lamp", Qos::AtLeastOnce);
+    let [waiting, other] = ["waiting", "other"].map(|id| nodes.connect_clean(0, id).0);
+    nodes.isolate(AWAY, true);
+    nodes.brokers[0].publish(waiting, "valve", "open", Qos::AtLeastOnce);
+    nodes.brokers[0].publish(other, "lamp", "on", Qos::AtLeastOnce);
+    nodes.advance(SECOND);
+    assert!(!is_acknowledged(&mut nodes, 0, waiting));
+    assert!(is_acknowledged(&mut nodes, 0, other));
+    nodes.fail(AWAY);
+    assert!(is_acknowledged(&mut nodes, 0, waiting));
+    rejoin(&mut nodes);
+    assert_eq!(nodes.brokers[AWAY].payloads(valve), ["open"]);
+    assert!(!nodes.brokers[0].is_closed(waiting));
+}
+
+#[test]
+fn a_node_that_loses_all_partitions_in_skipped_versions_closes_no_publisher() {
+    let mut nodes = cluster();
+    let (valve, _) = nodes.resume(0, &nodes.led_by(0, "valve"));
+    nodes.subscribe(0, valve, "valve", Qos::AtLeastOnce);
+    let (controller, _) = nodes.connect_clean(AWAY, "controller");
+    nodes.brokers[AWAY].publish(controller, "valve", "open", Qos::AtLeastOnce);
+    nodes.partitions.move_leaders(member(AWAY, 1), member(1, 1));
+    nodes.advance(SECOND);
+    assert!(!nodes.brokers[AWAY].is_closed(controller));
+    assert!(is_acknowledged(&mut nodes, AWAY, controller));
+    assert_eq!(nodes.brokers[0].payloads(valve), ["open"]);
+}
+
+#[test]
 fn a_node_that_was_paused_delivers_nothing_that_it_finds_in_its_sockets() {
     let mut nodes = cluster();
     let (valve, _) = nodes.connect_clean(0, "valve");

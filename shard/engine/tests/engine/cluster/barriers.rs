@@ -8,6 +8,7 @@ use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Packet, UserProperties, Version};
 
 use super::nodes::Nodes;
+use super::partitions::member;
 use crate::engine_stored::clients::subscribe_packet;
 use crate::engine_stored::harness::Client;
 
@@ -27,16 +28,10 @@ impl Nodes {
     }
 }
 
-fn nodes(shards: &[usize]) -> Nodes {
-    Nodes::with(shards, |_, settings| {
-        settings.mqtt.subscribe_everywhere = true;
-    })
-}
-
 #[test]
 fn suback_waits_for_remote_interest_and_retained_messages() {
     for shards in [[1, 1, 1], [2, 3, 1]] {
-        let mut nodes = nodes(&shards);
+        let mut nodes = Nodes::new(&shards);
         // Let the initial retained synchronization finish.
         nodes.advance(Duration::from_millis(100));
         let publisher = nodes.connect(0, &Connect::new(Version::V5, "p")).0;
@@ -64,15 +59,27 @@ fn suback_waits_for_remote_interest_and_retained_messages() {
 }
 
 #[test]
-fn the_wait_for_other_nodes_times_out() {
-    let mut nodes = nodes(&[1, 2]);
+fn a_hung_node_delays_a_suback_until_it_is_marked_as_failed() {
+    let mut nodes = Nodes::new(&[1, 2, 1]);
     let client = nodes.connect(1, &Connect::new(Version::V5, "s")).0;
-    let requests = [FilterRequest::new("t", Qos::AtMostOnce)];
-    nodes.brokers[1].send(client, &subscribe(&requests));
-    // The other node is stalled.
-    nodes.brokers[1].advance(Duration::from_millis(500));
+    // Nothing from the first node is delivered, and gossip does not notice.
+    nodes.slow.extend([(0, 0, 1), (0, 0, 2)]);
+    let wait = |nodes: &mut Nodes, millis| {
+        for _ in 0..millis / 20 {
+            nodes.brokers[1].advance(Duration::from_millis(20));
+            nodes.settle();
+        }
+    };
+    let request = |filter| [FilterRequest::new(filter, Qos::AtMostOnce)];
+    nodes.brokers[1].send(client, &subscribe(&request("t")));
+    wait(&mut nodes, 2_500);
     assert!(!nodes.is_subscribed(1, client));
-    nodes.brokers[1].advance(Duration::from_millis(1_500));
+    nodes.partitions.mark_failed(member(0, 1));
+    wait(&mut nodes, 20);
+    assert!(nodes.is_subscribed(1, client));
+    nodes.brokers[1].take(client);
+    nodes.brokers[1].send(client, &subscribe(&request("u")));
+    wait(&mut nodes, 20);
     assert!(nodes.is_subscribed(1, client));
 }
 
@@ -84,9 +91,9 @@ fn a_user_property_overrides_whether_suback_waits() {
         (true, "nonsense", true),
     ] {
         let mut nodes = if by_default {
-            nodes(&[1, 1])
-        } else {
             Nodes::new(&[1, 1])
+        } else {
+            Nodes::with(&[1, 1], |_, it| it.mqtt.subscribe_everywhere = false)
         };
         let client = nodes.connect(1, &Connect::new(Version::V5, "s")).0;
         let requests = [FilterRequest::new("t", Qos::AtMostOnce)];

@@ -67,6 +67,20 @@ impl Partitions {
         })));
     }
 
+    /// Gives all partitions that `from` leads to `to`, as one round of the balancer can.
+    pub(crate) fn move_leaders(&mut self, from: Member, to: Member) {
+        for (partition, state) in Arc::clone(&self.map).partitions() {
+            if state.leader.is_some_and(|it| it.member == from) {
+                assert!(self.apply(Command::Move(Move {
+                    partition,
+                    revision: state.revision,
+                    step: MoveStep::Lead,
+                    node: to.node,
+                })));
+            }
+        }
+    }
+
     /// Suspends the partitions that have a failed node in their ISR and resumes the others, as the controller would.
     pub(crate) fn update_suspended(&mut self) {
         let is_failed = |id: &NodeId| self.map.live_node(*id).is_none();

@@ -10,6 +10,7 @@ use wire_mqtt::Publish;
 use crate::clients::Clients;
 use crate::engine::Engine;
 use crate::engine::cluster::Cluster;
+use crate::engine::cluster::link::Expected;
 use crate::engine::cluster::retained::Availability;
 use crate::engine::publish::{
     DelayError, DeliveryMode, InternalPublishes, OutboxRecord, RoutePlan, Routed, Scope,
@@ -177,6 +178,32 @@ impl Engine {
 }
 
 impl Cluster {
+    /// Records that a ring entry has a QoS 1 or 2 message that is awaited, perhaps by a client. Returns false unless `to` is a live node.
+    #[inline]
+    pub(crate) fn expect_receipt(
+        &mut self,
+        (to, entry): (ShardId, u64),
+        publisher: Option<ConnectionKey>,
+        sent_at: Instant,
+    ) -> bool {
+        let is_live = self.liveness.is_live(to);
+        if is_live {
+            let frame = Expected {
+                entry,
+                publisher,
+                sent_at,
+            };
+            self.receipts.expect(to, frame);
+        }
+        is_live
+    }
+
+    /// Makes the acknowledgement of the last such message wait until the live nodes among `targets` have it.
+    pub(crate) fn await_receipts(&self, targets: &ShardSet, waits: &mut Watermarks) {
+        let nodes = targets.iter().filter(|it| self.liveness.is_live(*it));
+        self.receipts.await_last(&nodes.collect(), waits);
+    }
+
     /// Makes an internal publish ready once its record in a partition's outbox is committed, and all earlier ones are routed.
     /// `batch` has the record, unless that was loaded. Only if sessions are replicated.
     pub(crate) fn release_in_order(

@@ -43,11 +43,10 @@ impl RingMessage {
                     groups: groups.map(|group| group.hash).collect(),
                     received_at: Some(clock.at(message.received_at()).0),
                     tag: publish.tag(),
-                    // Stored and group messages need a prompt acknowledgement, unless they are confirmed apart from it.
-                    is_lazy_ack: publish.picks.as_ref().map_or(!publish.stored, |it| {
-                        it.tag
-                            .is_some_and(|tag| tag.transmission.is_some() || it.groups.is_empty())
-                    }),
+                    // A client waits for the acknowledgement, unless the message is confirmed apart from it.
+                    is_lazy_ack: !publish.urgent
+                        || message.qos() == Qos::AtMostOnce
+                        || publish.tag().is_some_and(|it| it.transmission.is_some()),
                 })
             }
             Self::Handover(_)
@@ -170,18 +169,29 @@ pub(super) fn void_qos0_publishes(content: &mut [u8]) -> u64 {
             });
             u64::from(is_wanted)
         }
-        Ok(Some(Payload::Packets(packets))) => {
-            let wanted = publishes(&packets)
-                .filter(|plain| plain.qos == Qos::AtMostOnce && !plain.topic.starts_with(&[0]));
-            let start = |topic: &[u8]| topic.as_ptr().addr() - content.as_ptr().addr();
-            let topics: Vec<_> = wanted.map(|it| (start(it.topic), it.topic.len())).collect();
-            for (start, length) in &topics {
-                content[*start..][..*length].fill(0);
-            }
-            topics.len() as u64
-        }
+        Ok(Some(Payload::Packets(_))) => void_packets(content, Qos::AtMostOnce),
         _ => 0,
     }
+}
+
+/// Voids all publishes in a frame. A transmission still reaches its groups, for which the receiver fences it.
+pub(super) fn void_publishes(content: &mut [u8]) {
+    change_message(content, |message| message.plain = false);
+    void_packets(content, Qos::ExactlyOnce);
+}
+
+/// Zeroes the topics of a frame's packets up to a QoS, and returns their number.
+fn void_packets(content: &mut [u8], qos_max: Qos) -> u64 {
+    let Ok(Some(Payload::Packets(packets))) = Payload::read(content) else {
+        return 0;
+    };
+    let wanted = publishes(&packets).filter(|it| it.qos <= qos_max && !it.topic.starts_with(&[0]));
+    let start = |topic: &[u8]| topic.as_ptr().addr() - content.as_ptr().addr();
+    let topics: Vec<_> = wanted.map(|it| (start(it.topic), it.topic.len())).collect();
+    for (start, length) in &topics {
+        content[*start..][..*length].fill(0);
+    }
+    topics.len() as u64
 }
 
 /// Edits a frame's message in place. Does nothing if the encoded length would change.

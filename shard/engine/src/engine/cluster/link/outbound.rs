@@ -43,7 +43,7 @@ pub struct OutboundLink {
     released: u64,
     /// Entries that the engine has pushed.
     pushed: u64,
-    /// The last entry reported to the engine as durable.
+    /// The last entry reported to the engine as acknowledged.
     reported: u64,
     /// Free slots that the engine knows of.
     room_known: usize,
@@ -174,6 +174,20 @@ impl OutboundLink {
         self.is_away() && self.sender.bytes() >= NODE_BYTES_MAX
     }
 
+    pub(super) const fn is_connected(&self) -> bool {
+        self.lost_at.is_none()
+    }
+
+    /// Whether it has reconnected since the last [`Self::refresh`], and so has written no frame on this connection.
+    pub(super) const fn is_stale(&self) -> bool {
+        self.is_stale
+    }
+
+    /// The number of the last entry that was pushed.
+    pub(super) const fn last_entry(&self) -> u64 {
+        self.pushed
+    }
+
     /// Whether there is a connection on which the node has answered.
     const fn is_open(&self) -> bool {
         self.sender.version().is_some()
@@ -204,9 +218,9 @@ impl OutboundLink {
         }
     }
 
-    /// The last entry that is acknowledged or no longer awaited, if that has advanced.
-    pub(crate) fn poll_acknowledged(&mut self) -> Option<u64> {
-        let first = self.frames.front().filter(|_| !self.is_away());
+    /// The last entry that is acknowledged, if that has advanced. All count as that unless the node `is_awaited`.
+    pub(crate) fn poll_acknowledged(&mut self, is_awaited: bool) -> Option<u64> {
+        let first = self.frames.front().filter(|_| is_awaited);
         let done = first.map_or(self.pushed, |frame| frame.entry - 1);
         (done > self.reported).then(|| {
             self.reported = done;

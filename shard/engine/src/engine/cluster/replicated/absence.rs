@@ -27,6 +27,8 @@ pub(super) struct Absence {
     failover_timeout: Duration,
     /// Since when this shard is excluded, or has no channels to a majority of the live nodes.
     isolated_since: Option<Instant>,
+    /// The last time at which it was isolated.
+    isolated_at: Instant,
     /// The end of the last pause that was long enough for a failover.
     resumed_at: Instant,
     /// Until when all publishes of older connections wait after it, and not only retained ones.
@@ -78,6 +80,9 @@ impl Absence {
 
     /// Records whether the shard is isolated. Returns true after each failover timeout for which that lasts.
     pub(super) fn set_isolated(&mut self, is_isolated: bool, now: Instant) -> bool {
+        if is_isolated || self.is_isolated() {
+            self.isolated_at = now;
+        }
         let since = is_isolated.then(|| self.isolated_since.unwrap_or(now));
         let is_due = since.is_some_and(|it| now.since(it) >= self.failover_timeout);
         self.isolated_since = if is_due { Some(now) } else { since };
@@ -162,6 +167,12 @@ impl Replicated {
     pub(crate) fn is_recovering(&self, now: Instant) -> bool {
         self.absence.is_recovering(now)
     }
+
+    /// Whether this shard has been absent or isolated at some point after `time`.
+    pub(crate) fn was_apart_after(&self, time: Instant) -> bool {
+        let absence = &self.absence;
+        absence.is_isolated() || time < absence.isolated_at || absence.has_ended_after(time)
+    }
 }
 
 impl Cluster {
@@ -212,7 +223,7 @@ impl Engine {
         publishers
     }
 
-    pub(super) fn close_publishers(
+    pub(in crate::engine::cluster) fn close_publishers(
         &mut self,
         keys: impl IntoIterator<Item = ConnectionKey>,
         now: Instant,

@@ -15,6 +15,7 @@ use super::limits::ISOLATED_SESSIONS_PER_TICK_MAX;
 use super::readiness::Stage;
 use super::view::View;
 use crate::engine::Engine;
+use crate::engine::cluster::liveness::Liveness;
 use crate::interface::{Cause, Interested, Output, Outputs, RequestId, RingMessage};
 use crate::key::SessionKey;
 use crate::routing::Request;
@@ -85,12 +86,24 @@ impl Engine {
             self.proxy_leaders_deposed(&moved, now, out);
         }
         self.adopt_partition_count(now, out);
+        self.update_liveness(now, out);
         if is_first {
             self.replicated_wills().copy_skipped();
         }
         self.resume_unplaced(out);
         self.poll_replicas(now, out);
         self.settle(now, out);
+    }
+
+    /// Follows a new map or member set, and stops waiting for the nodes that have failed.
+    pub(in crate::engine::cluster) fn update_liveness(&mut self, now: Instant, out: &mut Outputs) {
+        if let Some(state) = &self.cluster.replicated
+            && let Some(map) = state.store.map()
+        {
+            self.cluster.liveness =
+                Liveness::new(map, state.settings.member, &self.cluster.members);
+        }
+        self.skip_absent_nodes(now, out);
     }
 
     /// Whether this shard has finished the status exchange for its latest map.

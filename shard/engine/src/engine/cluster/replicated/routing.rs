@@ -191,8 +191,15 @@ impl Engine {
         let is_plain = !targets.plain.is_empty() || is_held && scope == Scope::All;
         let (message, audience) = (Arc::clone(envelope.owned()), Audience { is_plain, scope });
         let producer = &mut self.cluster.replication().producer;
-        let waits = producer.push(message, audience, picks, tag, &waits, is_held);
+        let mut waits = producer.push(message, audience, picks, tag, &waits, is_held);
         producer.set_publisher(envelope.waiting_publisher);
+        if envelope.is_awaited() {
+            let clean = targets
+                .plain
+                .iter()
+                .filter(|it| !targets.storing.contains(*it));
+            self.cluster.await_receipts(&clean.collect(), &mut waits);
+        }
         Routed::Sent(is_plain || is_held || !picks.is_empty(), waits)
     }
 

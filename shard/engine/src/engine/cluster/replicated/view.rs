@@ -69,9 +69,9 @@ impl View {
                 id,
                 node,
                 stamp,
-                live_since,
                 last_leader_epoch,
                 first_leader_epoch,
+                live_since,
             };
             if node == own.node {
                 for shard in (0..=u8::MAX).map(ShardId).take(members.own_shards()) {

@@ -3,7 +3,8 @@
 use wire_message::{Expiry, Instant};
 
 use super::OutboundLink;
-use crate::engine::cluster::link::codec::{change_message, void_qos0_publishes};
+use crate::engine::cluster::link::codec::{change_message, void_publishes, void_qos0_publishes};
+use crate::engine::cluster::link::receipts::Expected;
 
 /// A frame that the node has not acknowledged.
 #[derive(Debug)]
@@ -20,6 +21,21 @@ impl OutboundLink {
         let frames = self.frames.iter().zip(self.sender.contents_mut());
         frames.for_each(|(frame, content)| frame.update_expiry(content, now));
         self.is_stale = false;
+    }
+
+    /// Keeps the messages of some frames, in ascending order, from clean sessions.
+    pub(in crate::engine::cluster::link) fn void_frames(&mut self, void: &[Expected]) {
+        let frames = self.frames.iter().zip(self.sender.contents_mut());
+        for (frame, content) in
+            frames.take_while(|(it, _)| Some(it.entry) <= void.last().map(|it| it.entry))
+        {
+            if void
+                .binary_search_by_key(&frame.entry, |it| it.entry)
+                .is_ok()
+            {
+                void_publishes(content);
+            }
+        }
     }
 
     /// Records the peer's incarnation. After a restart, voids the QoS 0 messages already sent,
