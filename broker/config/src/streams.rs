@@ -134,7 +134,9 @@ fn define(
     let (age, limits) = (stream.data_retention_period.finite(), &stream.limits);
     Ok(StreamDefinition {
         name: name.into(),
-        queue: dispatch.map(|it| define_queue(it, &filter)).transpose()?,
+        queue: dispatch
+            .map(|it| define_queue(it, &filter, stream.is_lastvalue))
+            .transpose()?,
         filter,
         age_max: age.map_or(Duration::MAX, |age| age.0),
         bytes_max: limits
@@ -150,6 +152,7 @@ fn define(
 fn define_queue(
     dispatch: &DispatchConfig,
     filter: &TopicFilter,
+    is_last_value: bool,
 ) -> Result<QueueDefinition, FieldError> {
     if !["random", "round_robin", "least_inflight"].contains(&dispatch.dispatch_strategy.as_str()) {
         return Err((
@@ -169,6 +172,10 @@ fn define_queue(
     if dispatch.retry_delay.0 > dispatch.max_retry_delay.0 {
         return Err(("retry_delay", "must not exceed `max_retry_delay`"));
     }
+    // A full last-value queue must still take the updates of its keys.
+    let overflow = dispatch.overflow.chosen();
+    let refuses_publishers =
+        overflow.map_or(!is_last_value, |it| it == DeclaredOverflow::RefusePublisher);
     Ok(QueueDefinition {
         deliveries_max: dispatch.max_deliveries,
         dead_letter_topic: topic,
@@ -180,7 +187,7 @@ fn define_queue(
         prefetch: dispatch.prefetch,
         retry_delay: dispatch.retry_delay.0,
         retry_delay_max: dispatch.max_retry_delay.0,
-        refuses_publishers: dispatch.overflow == DeclaredOverflow::RefusePublisher,
+        refuses_publishers,
         dead_letter_age_max: dispatch
             .dead_letter_ttl
             .finite()

@@ -159,7 +159,7 @@ pub struct QueueSettings {
     /// The delay doubles up to this; initially `1m`
     #[arg(long, value_name = "DURATION")]
     pub max_retry_delay: Option<String>,
-    /// At a limit: `refuse_publisher`, the default if `add` sets one, or `drop_oldest`
+    /// At a limit: `refuse_publisher` or `drop_oldest`; initially the first, except in a last-value queue
     #[arg(long, value_name = "POLICY")]
     pub overflow: Option<String>,
     /// Delete dead letters after this time; initially `14d`

@@ -7,7 +7,7 @@ use crate::field::{Field, Section, section};
 use crate::json::json;
 use crate::key::Declaration;
 use crate::node::{Content, Form, Node};
-use crate::value::{ByteCount, DeclaredOverflow, Interval, Limit};
+use crate::value::{Auto, ByteCount, DeclaredOverflow, Interval, Limit};
 use crate::{Documents, Key};
 
 section! {
@@ -73,8 +73,8 @@ section! {
         retry_delay: Interval = "1s"; in "100ms..1d",
         /// The delay doubles up to this.
         max_retry_delay: Interval = "1m"; in "100ms..1d",
-        /// What happens at the limits on bytes and messages.
-        overflow: DeclaredOverflow = "drop_oldest",
+        /// What happens at the limits on bytes and messages. `auto`: `refuse_publisher`, or `drop_oldest` in a last-value queue.
+        overflow: Auto<DeclaredOverflow> = "auto",
         /// Older dead letters are deleted.
         dead_letter_ttl: Limit<Interval> = "14d"; in "1s..infinity",
         /// Beyond this size, the oldest dead letters are deleted.

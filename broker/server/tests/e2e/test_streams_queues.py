@@ -123,8 +123,25 @@ def test_dead_letters_are_listed_replayed_within_the_limit_and_purged(broker):
     assert declare(broker, "queue")["stats"]["stored_dead_letters"] == 0
 
 
-def test_a_new_queue_with_a_limit_refuses_publishers(broker):
-    assert declare(broker, "queue", limits={"max_shard_message_count": 3})["overflow"] == "refuse_publisher"
+def test_a_full_last_value_queue_drops_its_oldest_message(broker):
+    settings = {"is_lastvalue": True, "key_expression": "message.topic", "limits": {"max_shard_message_count": 3}}
+    assert declare(broker, "queue", **settings)["overflow"] == "drop_oldest"
+    publisher = broker.client()
+    assert [publisher.publish(f"t/{number}", "x", 1).code for number in range(5)] == [0] * 5
+    await_stats(broker, QUEUE, messages=3, dropped=2)
+
+
+@pytest.mark.parametrize("origin", ["creation", "change", "file"])
+def test_a_full_queue_refuses_publishers_however_its_limit_was_set(broker, origin):
+    if origin == "creation":
+        declare(broker, "queue", limits={"max_shard_message_count": 3})
+    elif origin == "change":
+        declare(broker, "queue")
+        run(broker, "queues", "set", "s", "--max-messages", "3")
+    else:
+        broker.text += 'mq.declared.s { topic_filter = "t/#", limits.max_shard_message_count = 3 }\n'
+        again(broker, False)
+    assert ok(broker, "GET", QUEUE)["overflow"] == "refuse_publisher"
     fill(broker, 3)
     await_stats(broker, QUEUE, messages=3)
     publisher = broker.client()

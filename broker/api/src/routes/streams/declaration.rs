@@ -12,7 +12,6 @@ use utoipa::ToSchema;
 use crate::request::{AuditNames, Audited, time};
 
 const INFINITY: &str = "infinity";
-const REFUSE_PUBLISHER: &str = "refuse_publisher";
 
 /// A stream or a queue
 #[derive(Default, Deserialize, Serialize, ToSchema)]
@@ -51,7 +50,7 @@ pub(crate) struct Stream {
     /// Queues only: the delay doubles up to this; `1m` by default
     #[serde(skip_serializing_if = "Option::is_none")]
     max_retry_delay: Option<String>,
-    /// Queues only: `drop_oldest`, or `refuse_publisher`, the default if it is created with a limit and without `is_lastvalue`
+    /// Queues only: `refuse_publisher` (the default) or `drop_oldest` (the default with `is_lastvalue`)
     #[serde(skip_serializing_if = "Option::is_none")]
     overflow: Option<String>,
     /// Queues only: older dead letters are deleted; `14d` by default
@@ -154,7 +153,7 @@ impl Stream {
             })
         };
         let overflow = if queue.refuses_publishers {
-            REFUSE_PUBLISHER
+            "refuse_publisher"
         } else {
             "drop_oldest"
         };
@@ -178,17 +177,6 @@ impl Stream {
             stats.stored_dead_letters = letters.map(|it| it.messages);
         }
         self
-    }
-
-    /// Makes a new queue with a limit refuse publishers, unless it must keep taking the updates of its keys.
-    pub(super) fn prefer_refusing(&mut self) {
-        let limits = self
-            .limits
-            .iter()
-            .flat_map(|it| [&it.max_shard_message_count, &it.max_shard_message_bytes]);
-        if limits.flatten().any(|it| it != INFINITY) && self.is_lastvalue != Some(true) {
-            self.overflow.get_or_insert_with(|| REFUSE_PUBLISHER.into());
-        }
     }
 
     /// The configuration `document` with these settings written over it.
