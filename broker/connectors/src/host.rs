@@ -104,7 +104,7 @@ pub trait Host: Send + Sync {
     /// Runs the rules that select from `source`, and returns when their outputs are durable.
     async fn ingest(&self, source: &str, messages: Vec<SourceMessage>) -> Result<(), String>;
 
-    /// Publishes `entry` as a fallback, and returns when the message is durable.
+    /// Publishes `entry` as a fallback, and returns when the message is durable. Fails if no subscriber, stream or queue takes it.
     async fn republish(&self, republish: &Republish, entry: &Entry) -> Result<(), String>;
 
     /// Appends `entry` to the buffer of a fallback action, and returns when it is durable.

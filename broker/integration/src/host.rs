@@ -67,7 +67,11 @@ impl Host for BridgeHost {
             }
             effects.republish_directly(&message);
         }
-        shared.submit("", effects).await
+        if shared.deliver("", effects).await? {
+            Ok(())
+        } else {
+            Err("the topic has no subscriber".to_owned())
+        }
     }
 
     async fn append(&self, action: &str, entry: &Entry) -> Result<(), String> {

@@ -333,13 +333,21 @@ impl Shared {
 
     /// Has a shard apply `effects`, and returns when they are durable. Those of one `stream` use one shard.
     pub(crate) async fn submit(&self, stream: &str, effects: RuleEffects) -> Result<(), String> {
+        self.deliver(stream, effects).await.map(drop)
+    }
+
+    /// Like [`Self::submit`], and returns whether a republished message had a subscriber, a stream or a queue.
+    pub(crate) async fn deliver(&self, stream: &str, effects: RuleEffects) -> Result<bool, String> {
         let shard = Seed(0).hash(stream.as_bytes()) % self.compiler.shards.max(1) as u64;
         let (broker, shard) = (
             self.broker.get().ok_or(STOPPING)?,
             ShardId(u8::try_from(shard).unwrap_or(0)),
         );
-        let is_done = effects.is_empty() || broker.apply_effects(shard, effects).await;
-        is_done.then_some(()).ok_or_else(|| STOPPING.to_owned())
+        if effects.is_empty() {
+            return Ok(false);
+        }
+        let has_matched = broker.apply_effects(shard, effects).await;
+        has_matched.ok_or_else(|| STOPPING.to_owned())
     }
 
     /// The buffer of an action, unless that is disabled.

@@ -173,6 +173,26 @@ def test_what_no_fallback_action_takes_is_kept_until_the_action_is_deleted(broke
     assert payloads(broker) == []
 
 
+@pytest.mark.parametrize("reader", ["subscriber", "queue", "stream"])
+def test_a_fallback_republish_takes_a_message_only_if_it_reaches_someone(broker, target, reader):
+    broker.expect_log("action_failed|dead_letters")
+    target.status = lambda _: 400
+    target.start()
+    connector(broker, "http", {"url": target.url})
+    action(broker, "http", {}, fallback_actions=[{"kind": "republish", "args": {"topic": "failed/1", "qos": 1}}])
+    rule(broker, SELECT, "http:a")
+    publish(broker, "kept")
+    await_metrics(broker, ACTION, {"failed": 1, "fallback.failed": 1, "fallback.success": 0, "dead_letters": 1})
+    watcher = broker.client("watcher")
+    if reader == "subscriber":
+        watcher.subscribe(("failed/#", 1))
+    else:
+        ok(broker, "POST", f"/{reader}s", {"name": "failed", "topic_filter": "failed/#"})
+    publish(broker, "taken")
+    await_metrics(broker, ACTION, {"failed": 2, "fallback.failed": 1, "fallback.success": 1})
+    assert payloads(broker) == ["kept"]
+
+
 def test_a_viewer_lists_but_neither_reads_nor_changes_messages(broker, target):
     reject_bad(broker, target)
     made = ok(broker, "POST", "/api_key", {"name": "vic", "role": "viewer"})

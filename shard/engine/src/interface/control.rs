@@ -92,7 +92,8 @@ pub enum ControlInput {
     /// Publish in the broker's name, retained if the message says so. Never refused; if the
     /// queue of internal publishes is full the message is dropped and counted.
     Publish(Arc<Message>),
-    /// Apply what rules have produced on another thread. Answered with [`ControlOutput::Reply`] when it is durable.
+    /// Apply what rules have produced on another thread. Answered with [`crate::AdminReply::Done`] when it is durable:
+    /// true if a republished message had a subscriber, a stream or a queue.
     RuleEffects(ControlRequestId, RuleEffects),
     /// Remove finished entries from action buffers. Those of a partition come with their [term](crate::BufferEvent),
     /// and stay if that has ended.

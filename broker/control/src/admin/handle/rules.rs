@@ -19,8 +19,10 @@ impl BrokerHandle {
         self.0.dispatcher.set_rules(set).await;
     }
 
-    /// Applies `effects` on a shard, and waits until they are durable; false if the broker is stopping.
-    pub async fn apply_effects(&self, shard: ShardId, effects: RuleEffects) -> bool {
+    /// Applies `effects` on a shard, and waits until they are durable.
+    ///
+    /// Returns whether a republished message had a subscriber, a stream or a queue; `None` if the broker is stopping.
+    pub async fn apply_effects(&self, shard: ShardId, effects: RuleEffects) -> Option<bool> {
         self.0.dispatcher.apply_effects(shard, effects).await
     }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shard_engine::{RuleEffects, RuleReport, RuleSet};
+use shard_engine::{AdminReply, RuleEffects, RuleReport, RuleSet};
 use store_model::{Number, Release};
 use tokio::sync::mpsc;
 use wire_message::ShardId;
@@ -16,10 +16,10 @@ impl DispatcherHandle {
         self.send_and_wait(Request::Rules(set)).await;
     }
 
-    /// Waits until a shard has applied `effects` durably; false if the dispatcher is gone.
-    pub(crate) async fn apply_effects(&self, shard: ShardId, effects: RuleEffects) -> bool {
+    /// Waits until a shard has applied `effects` durably. Returns whether a republished message had a subscriber, or `None` if the dispatcher is gone.
+    pub(crate) async fn apply_effects(&self, shard: ShardId, effects: RuleEffects) -> Option<bool> {
         let response = self.call(|reply| Request::Effects(shard, effects, reply));
-        response.await.is_some()
+        Some(response.await? == AdminReply::Done(true))
     }
 
     /// Has a shard remove entries from action buffers.

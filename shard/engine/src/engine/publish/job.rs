@@ -19,6 +19,8 @@ pub(crate) struct Job {
     pub(super) current: Origin,
     /// Whether that message is the input itself.
     pub(super) is_at_input: bool,
+    /// Whether one of its republished messages had a subscriber, a stream or a queue.
+    pub(super) has_matched: bool,
     pub(super) requester: Requester,
 }
 
@@ -41,6 +43,7 @@ impl Job {
             waits,
             current: None,
             is_at_input: false,
+            has_matched: false,
             requester,
         }
     }

@@ -16,7 +16,7 @@ use super::route::{Routed, Scope};
 use crate::clients::{Clients, EventClient, Wait, describe, is_within_limits, limit};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
-use crate::interface::{ControlOutput, ControlRequestId, MemoryPressure, Outputs};
+use crate::interface::{AdminReply, ControlOutput, ControlRequestId, MemoryPressure, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::PUMP_MESSAGES_MAX;
 use crate::metrics::Discard;
@@ -205,6 +205,7 @@ impl Engine {
     ) {
         let job = if let Some(mut job) = job.take_if(|it| !it.is_at_input) {
             job.waits.join(&waits);
+            job.has_matched |= any;
             if let Requester::Internal(operations) = &mut job.requester {
                 operations.extend(after);
             }
@@ -352,6 +353,7 @@ impl Engine {
             };
             self.clients.count_published(envelope.message(), any);
             job.waits.join(&waits);
+            job.has_matched |= any;
             self.tap_republished(envelope.message(), origin, any, &mut job.effects);
         }
         self.finish_job(job, out);
@@ -389,7 +391,9 @@ impl Engine {
                 self.clients.resume_consumed(key, Wait::Rules, out);
             }
             Requester::Control(request_id) => {
-                self.clients.answer_when_durable(request_id, job.waits, out);
+                let reply = AdminReply::Done(job.has_matched);
+                self.clients
+                    .reply_when_durable(request_id, reply, job.waits, out);
             }
             Requester::Events => {
                 self.clients.rules.state.has_event_job = false;
