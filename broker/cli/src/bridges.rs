@@ -24,7 +24,10 @@ pub fn bridges(
     let environment = environment.into_iter().collect();
     let (section, command) = match command {
         BridgesCommand::Actions(ActionsCommand::DeadLetters(command)) => {
-            return outcome(dead_letters::run(command, environment, out), errors);
+            return outcome(
+                dead_letters::run("actions", command, environment, out),
+                errors,
+            );
         }
         BridgesCommand::Actions(ActionsCommand::Bridge(command)) => ("actions", command),
         BridgesCommand::Connectors(command) => ("connectors", command),

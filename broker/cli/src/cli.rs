@@ -28,7 +28,8 @@ use clap_complete::Shell;
 
 pub use backup::BackupCommand;
 pub use bridges::{
-    ActionsCommand, BridgeCommand, BridgeFile, BridgeId, BridgesCommand, DeadLettersCommand,
+    ActionsCommand, BridgeCommand, BridgeFile, BridgeId, BridgesCommand, DeadLetterOwner,
+    DeadLettersCommand,
 };
 pub use config::{ConfigCommand, ConfigExportArguments};
 pub use cutover::{CutoverArguments, CutoverCommand};

@@ -1,4 +1,4 @@
-//! `skein actions dead-letters`.
+//! `skein actions dead-letters` and `skein rule-engine dead-letters`.
 
 use std::io::{self, Write};
 
@@ -7,8 +7,9 @@ use serde_json::Value;
 use crate::broker::{Broker, CliError, Query, encoded};
 use crate::cli::DeadLettersCommand;
 
-/// Lists, downloads, replays or purges the dead-letter queue of an action.
+/// Lists, downloads, replays or purges the dead-letter queue of one of the `actions` or `rules`, as `owners` says.
 pub(crate) fn run(
+    owners: &str,
     command: &DeadLettersCommand,
     environment: Vec<(String, String)>,
     out: &mut dyn Write,
@@ -17,7 +18,7 @@ pub(crate) fn run(
     let (C::Download(target) | C::List { target, .. } | C::Purge(target) | C::Replay(target)) =
         command;
     let (broker, is_json) = (Broker::of(&target.broker, environment)?, target.broker.json);
-    let path = format!("/api/v5/actions/{}/dead_letters", encoded(&target.id));
+    let path = format!("/api/v5/{owners}/{}/dead_letters", encoded(&target.id));
     let (reply, done) = match command {
         C::List { limit, .. } => {
             let mut header = (!is_json).then(|| line(["REJECTED", "RULE", "BYTES", "REASON"]));

@@ -48,7 +48,7 @@ mod watch;
 pub use bans::bans;
 pub use bridges::bridges;
 pub use cli::ApiArguments;
-pub use cli::{ActionsCommand, DeadLettersCommand};
+pub use cli::{ActionsCommand, DeadLetterOwner, DeadLettersCommand};
 pub use cli::{AlarmsCommand, WebhookCommand};
 pub use cli::{
     BackupCommand, BanKind, BansCommand, BrokerArguments, Cli, ClientState, ClientsCommand,

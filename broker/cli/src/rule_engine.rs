@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use serde_json::{Map, Value, json};
 
 use crate::broker::{Broker, CliError, Query, encoded, outcome};
-use crate::{NewRule, Outcome, RuleEngineCommand, RuleSample};
+use crate::{NewRule, Outcome, RuleEngineCommand, RuleSample, dead_letters};
 
 const RULES: &str = "/api/v5/rules";
 
@@ -20,19 +20,22 @@ pub fn rule_engine(
     out: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> io::Result<Outcome> {
-    let (RuleEngineCommand::Add(NewRule { broker, .. })
-    | RuleEngineCommand::Delete { broker, .. }
-    | RuleEngineCommand::List(broker)
-    | RuleEngineCommand::Show { broker, .. }
-    | RuleEngineCommand::Test(RuleSample { broker, .. })) = command;
-    let (json, path) = (broker.json, |id: &str| format!("{RULES}/{}", encoded(id)));
-    let done = Broker::of(broker, environment).and_then(|broker| match command {
-        RuleEngineCommand::Add(rule) => add(&broker, rule, out),
-        RuleEngineCommand::Delete { id, .. } => broker.request("DELETE", &path(id), "").map(drop),
-        RuleEngineCommand::List(_) => list(&broker, json, out),
-        RuleEngineCommand::Show { id, .. } => show(&broker, &path(id), json, out),
-        RuleEngineCommand::Test(sample) => test(&broker, sample, out),
-    });
+    use RuleEngineCommand as C;
+    let environment: Vec<_> = environment.into_iter().collect();
+    let connect = |arguments| Broker::of(arguments, environment.clone());
+    let path = |id: &str| format!("{RULES}/{}", encoded(id));
+    let done = match command {
+        C::Add(rule) => connect(&rule.broker).and_then(|it| add(&it, rule, out)),
+        C::DeadLetters(command) => dead_letters::run("rules", command, environment.clone(), out),
+        C::Delete { id, broker } => {
+            connect(broker).and_then(|it| it.request("DELETE", &path(id), "").map(drop))
+        }
+        C::List(broker) => connect(broker).and_then(|it| list(&it, broker.json, out)),
+        C::Show { id, broker } => {
+            connect(broker).and_then(|it| show(&it, &path(id), broker.json, out))
+        }
+        C::Test(sample) => connect(&sample.broker).and_then(|it| test(&it, sample, out)),
+    };
     outcome(done, errors)
 }
 

@@ -162,6 +162,8 @@ fn is_applied_on_reload(path: &str) -> bool {
         "cluster.tls.",
         "rule_engine.rules.",
         "rule_engine.ignore_sys_message",
+        "rule_engine.max_dead_letter_bytes",
+        "rule_engine.dead_letter_ttl",
         "schema_registry.",
         "connectors.",
         "actions.",

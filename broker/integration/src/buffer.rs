@@ -25,8 +25,11 @@ use self::quarantine::Quarantine;
 pub(crate) use self::queue::Queue;
 use crate::lock;
 
-/// Begins the name of the buffer with an action's dead letters.
+/// Begins the name of the buffer with the dead letters of an action or a rule.
 pub(crate) const DEAD_LETTER_PREFIX: &str = "$dead:";
+
+/// Precedes a rule's ID where it owns a dead-letter queue. No type of action has this name.
+pub(crate) const RULE_OWNER_PREFIX: &str = "rule:";
 
 /// Begins the name of the buffer with a rule's inputs.
 pub(crate) const DEFERRED_PREFIX: &str = "$rule:";
@@ -41,6 +44,8 @@ const RELEASED_MAX: usize = 4096;
 #[derive(Debug, Default)]
 pub(crate) struct Buffers {
     queues: Mutex<BTreeMap<Arc<str>, Arc<Queue>>>,
+    /// Apart from the queues, so that a rule has no dead-letter queue to flush until it fails.
+    levels: Mutex<BTreeMap<Arc<str>, Arc<BufferLevel>>>,
     backing: Arc<Backing>,
 }
 
@@ -98,9 +103,29 @@ impl Buffers {
         if let Some(queue) = queues.get(name) {
             return Arc::clone(queue);
         }
-        let queue = Arc::new(Queue::new(name, Arc::clone(&self.backing)));
+        let queue = Arc::new(Queue::new(
+            name,
+            self.level(name),
+            Arc::clone(&self.backing),
+        ));
         queues.insert(Arc::clone(&queue.name), Arc::clone(&queue));
         queue
+    }
+
+    /// The queue `name`, if it has been used.
+    pub(crate) fn existing(&self, name: &str) -> Option<Arc<Queue>> {
+        lock(&self.queues).get(name).cloned()
+    }
+
+    pub(crate) fn level(&self, name: &str) -> Arc<BufferLevel> {
+        Arc::clone(lock(&self.levels).entry(name.into()).or_default())
+    }
+
+    /// The names of the buffers whose level is not zero.
+    pub(crate) fn occupied(&self) -> Vec<Arc<str>> {
+        let levels = lock(&self.levels);
+        let occupied = levels.iter().filter(|(_, level)| level.bytes() > 0);
+        occupied.map(|(name, _)| Arc::clone(name)).collect()
     }
 
     /// Whether the store has an entry of the buffer `name`, or cannot tell. It blocks.

@@ -15,6 +15,7 @@ use shard_engine::RuleOptions;
 use shard_rules::{Diagnostic, Rule, Variables};
 use tracing::warn;
 
+use crate::dead_letters::Limits;
 use crate::definition::{Action, compile_actions};
 use crate::{RuleDefinition, RuleState, now_ns};
 
@@ -59,6 +60,8 @@ pub struct Catalog {
     rule_documents: Documents,
     registry: Registry,
     pub(crate) options: RuleOptions,
+    /// The limits of each rule's dead-letter queue.
+    pub(crate) dead_letter_limits: Limits,
 }
 
 /// The context in which all catalogs of a process are compiled.
@@ -115,6 +118,10 @@ impl Compiler {
             options: RuleOptions {
                 hooks: extensions.plugin_hooks().collect(),
                 ..self.options(config, &registry)
+            },
+            dead_letter_limits: Limits {
+                bytes_max: config.rule_engine.max_dead_letter_bytes.0,
+                age_max: config.rule_engine.dead_letter_ttl.finite().map(|it| it.0),
             },
             extensions,
             registry,
@@ -250,6 +257,7 @@ impl Catalog {
         self.rules.len() == previous.rules.len()
             && self.rules.values().zip(previous.rules.values()).all(same)
             && self.schemas == previous.schemas
+            && self.dead_letter_limits == previous.dead_letter_limits
             && self.extensions.is_equivalent(&previous.extensions)
             // Bridges read their certificates and secrets again.
             && self.bridges.iter().chain(&previous.bridges).all(BTreeMap::is_empty)

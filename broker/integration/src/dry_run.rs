@@ -94,6 +94,7 @@ impl DryRuns {
             rule: Arc::new(rule.map_err(|error| error.to_string())?),
             mode: RuleMode::Sampled,
             counters: Arc::new(RuleCounters::new(1)),
+            dead_letters: None,
         };
         let mut running = lock(&self.running);
         if running.len() >= DRY_RUNS_MAX {

@@ -121,8 +121,14 @@ impl Integration {
             shared.buffers.attach(store, shards);
         }
         reports::start(shared, &broker);
-        let catalogs = shared.catalog.subscribe();
-        broker.add_metrics(Box::new(move || metrics::families(&catalogs.borrow())));
+        let (catalogs, buffers) = (shared.catalog.subscribe(), Arc::downgrade(&shared.buffers));
+        broker.add_metrics(Box::new(move || {
+            let catalog = Arc::clone(&catalogs.borrow());
+            buffers
+                .upgrade()
+                .map(|it| metrics::families(&catalog, &it))
+                .unwrap_or_default()
+        }));
         // The broker handle must not keep alive what owns it.
         let weak = Arc::downgrade(shared);
         let families = |shared: Arc<Shared>| crate::bridge_metrics::families(&shared.bridges);
@@ -145,7 +151,7 @@ impl Integration {
         tokio::spawn(reports::follow_registrations(self.clone()));
         shared.update_rule_sets();
         self.catalog().log_warnings(&Catalog::default());
-        shared.run(&self.catalog()).await;
+        shared.run(&self.catalog(), &Catalog::default()).await;
         // Check every rule: one that no longer calls jq may still have buffered inputs.
         let (catalog, buffers) = (self.catalog(), Arc::clone(&shared.buffers));
         let waiting = blocking(move || {
@@ -218,7 +224,7 @@ impl Integration {
         let applying = shared.applying.lock().await;
         shared.catalog.send_replace(Arc::clone(&catalog));
         drop(applying);
-        shared.run(&catalog).await;
+        shared.run(&catalog, &previous).await;
         self.plugins().apply(&catalog.extensions).await;
         shared.distribute().await;
         self.plugins().retire(&previous.extensions).await;
@@ -299,7 +305,8 @@ impl Shared {
     }
 
     /// Starts the bridges and rule workers of `catalog`.
-    async fn run(self: &Arc<Self>, catalog: &Catalog) {
+    async fn run(self: &Arc<Self>, catalog: &Catalog, previous: &Catalog) {
+        self.count_rule_dead_letters(catalog, previous).await;
         for (name, _) in catalog.plan.actions() {
             // The action reports a store that can't be read.
             _ = self.buffers.queue(name).count().await;

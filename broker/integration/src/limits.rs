@@ -23,6 +23,10 @@ pub const DEAD_LETTER_READ_MAX: usize = 1024;
 /// Their bytes; one alone may have more. Full: the others are read next.
 pub const DEAD_LETTER_READ_BYTES_MAX: usize = 1 << 20;
 
+/// A rule's dead letters may exceed their limit by as much again, and by at least this, until the oldest are dropped.
+/// Full: new inputs are dropped and counted.
+pub const DEAD_LETTER_OVERSHOOT_BYTES_MIN: u64 = 64 << 20;
+
 /// Dry runs at the same time. Full: another is refused.
 pub const DRY_RUNS_MAX: usize = 8;
 

@@ -4,9 +4,12 @@ use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
+use broker_connectors::Buffer as _;
 use broker_control::metrics::{Family, Kind, Sample};
 use shard_engine::{RuleCount, RuleCounters};
 
+use crate::buffer::Buffers;
+use crate::dead_letters::rule_buffer_name;
 use crate::limits::ERRORS_MAX;
 use crate::{Catalog, lock};
 
@@ -147,8 +150,8 @@ impl RuleState {
     }
 }
 
-/// The counters of all rules for Prometheus and the other exporters.
-pub(crate) fn families(catalog: &Catalog) -> Vec<Family> {
+/// The counters of all rules for Prometheus and the other exporters. Only a rule that has had dead letters has their series.
+pub(crate) fn families(catalog: &Catalog, buffers: &Buffers) -> Vec<Family> {
     let mut families = [
         (
             "skein_rule_inputs_total",
@@ -158,10 +161,23 @@ pub(crate) fn families(catalog: &Catalog) -> Vec<Family> {
             "skein_rule_actions_total",
             "Finished actions of a rule, by result",
         ),
+        ("skein_rule_dead_letters", "Inputs in the dead-letter queue"),
+        (
+            "skein_rule_dead_letters_bytes",
+            "Size of the dead-letter queue",
+        ),
+        (
+            "skein_rule_dead_letters_dropped_total",
+            "Inputs dropped at a limit of the dead-letter queue",
+        ),
     ]
     .map(|(name, help)| Family {
         name: name.to_owned(),
-        kind: Kind::Counter,
+        kind: if name.ends_with("_total") {
+            Kind::Counter
+        } else {
+            Kind::Gauge
+        },
         help: help.to_owned(),
         samples: Vec::new(),
     });
@@ -171,6 +187,15 @@ pub(crate) fn families(catalog: &Catalog) -> Vec<Family> {
                 families[family].samples.push(Sample {
                     labels: vec![("rule", id.clone()), ("result", result.to_owned())],
                     value: rule.state.counters.total(count).into(),
+                });
+            }
+        }
+        if let Some(depth) = buffers.existing(&rule_buffer_name(id)).map(|it| it.depth()) {
+            let values = [depth.entries, depth.bytes, depth.dropped];
+            for (family, value) in families[2..].iter_mut().zip(values) {
+                family.samples.push(Sample {
+                    labels: vec![("rule", id.clone())],
+                    value: value.into(),
                 });
             }
         }

@@ -1,4 +1,4 @@
-//! Running rules outside the shards: on sources, on alarms, and where they call `jq`.
+//! Running rules outside the shards: on sources, on alarms, on their dead letters, and where they call `jq`.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -7,7 +7,10 @@ use std::sync::Arc;
 use broker_connectors::{Buffer as _, Entry, SourceMessage};
 use broker_control::Alarm;
 use serde_json::Value;
-use shard_engine::{Lineage, RuleEffects, RuleMode, RuleRunner, RuleSet};
+use shard_engine::{
+    BufferTarget, DeadLetterRecord, FailedInput, Lineage, RuleAction, RuleEffects, RuleMode,
+    RuleRunner, RuleSet,
+};
 use shard_rules::{Event, EventKind};
 use tokio::time::Instant;
 
@@ -22,6 +25,8 @@ const RETRY: Duration = Duration::from_millis(200);
 /// The input of a worker.
 pub(crate) enum Input {
     Alarm(Alarm),
+    /// An event on which one rule has failed.
+    DeadLetter(Entry),
     /// An event that a shard recorded for one rule.
     Deferred(Entry),
     /// A message of the source with this name.
@@ -36,15 +41,23 @@ impl Input {
                 set.selecting(EventKind::AlarmActivated).into()
             }
             Self::Alarm(_) => set.selecting(EventKind::AlarmDeactivated).into(),
-            Self::Deferred(deferred) => {
+            Self::DeadLetter(recorded) | Self::Deferred(recorded) => {
                 let numbered = (0..).zip(set.entries());
                 numbered
-                    .filter(|(_, entry)| entry.id == deferred.rule)
+                    .filter(|(_, entry)| entry.id == recorded.rule)
                     .map(|(number, _)| number)
                     .collect()
             }
             Self::Source(source, _) => readers(set, source).collect(),
         }
+    }
+
+    /// The content of a dead letter, which its queue has validated.
+    fn failed(&self) -> Option<FailedInput<'_>> {
+        let Self::DeadLetter(entry) = self else {
+            return None;
+        };
+        FailedInput::decode(DeadLetterRecord::decode(&entry.output)?.content)
     }
 
     /// Calls `act` with its event, the ordering key of its outputs, and the chain of rules that caused it.
@@ -65,6 +78,11 @@ impl Input {
                     Event::AlarmDeactivated(&columns)
                 };
                 act(&event, "", Lineage::default())
+            }
+            Self::DeadLetter(entry) => {
+                let FailedInput { lineage, event, .. } = self.failed().unwrap_or_default();
+                let event = Event::Recorded { columns: event };
+                act(&event, &entry.key.to_string(), lineage)
             }
             Self::Deferred(entry) => {
                 let (lineage, columns) = Lineage::split(&entry.output).unwrap_or_default();
@@ -104,7 +122,7 @@ impl Input {
 #[derive(Clone)]
 pub(crate) enum Stream {
     Alarms,
-    /// The buffer of the rule with this ID.
+    /// The buffer or the dead letters of the rule with this ID.
     Rule(Arc<str>),
     Source(Arc<str>),
 }
@@ -171,6 +189,14 @@ impl Worker {
                 break;
             };
             let (rules, runner) = (input.rules(set), &mut self.runner);
+            let replayed = input.failed().map(|it| it.progress);
+            let mut buffers = rules
+                .iter()
+                .flat_map(|it| set.entries()[*it as usize].buffers());
+            if replayed.is_some() && buffers.any(BufferTarget::is_half_full) {
+                return (effects, true);
+            }
+            runner.set_replayed(replayed);
             runner.set_time(now_ns());
             let is_taken = input.with_event(|event, order_by, lineage| {
                 let is_refused = lineage.is_acknowledged
@@ -194,20 +220,26 @@ impl Worker {
     }
 
     /// Runs some of the inputs once a rule reads them, and returns when their outputs are durable.
-    async fn step(mut self, shared: &Shared) -> Result<Self, String> {
+    async fn step(self, shared: &Shared) -> Result<Self, String> {
         let mut changes = shared.rule_sets.subscribe();
         let read = changes.wait_for(|sets| self.stream.has_reader(&sets.workers));
         let sets = RuleSets::clone(&*read.await.map_err(|_| STOPPING)?);
+        let (worker, is_blocked) = self.run_once(shared, sets).await?;
+        if is_blocked {
+            tokio::time::sleep(RETRY).await;
+        }
+        Ok(worker)
+    }
+
+    /// Runs [`Self::run_some`] on a thread that may block, and returns when the outputs are durable.
+    async fn run_once(mut self, shared: &Shared, sets: RuleSets) -> Result<(Self, bool), String> {
         let broker = shared.broker.get();
         self.runner
             .set_lenient(broker.is_some_and(broker_control::BrokerHandle::is_emqx_compatible));
         let (effects, is_blocked);
         ((effects, is_blocked), self) = blocking(move || Ok((self.run_some(&sets), self))).await?;
         shared.submit(&self.stream.name(), effects).await?;
-        if is_blocked {
-            tokio::time::sleep(RETRY).await;
-        }
-        Ok(self)
+        Ok((self, is_blocked))
     }
 
     /// Returns when the outputs of all `inputs` are durable.
@@ -222,6 +254,35 @@ impl Worker {
         }
         Ok(self)
     }
+}
+
+/// Checks that a rule and its actions are enabled. A replay would otherwise drop its dead letters.
+pub(crate) fn check_replay(set: &RuleSet, rule: &str) -> Result<(), String> {
+    let entry = set.entries().iter().find(|it| *it.id == *rule);
+    if let RuleMode::Inline(actions) = &entry.ok_or("the rule is disabled")?.mode
+        && actions
+            .iter()
+            .any(|it| matches!(it, RuleAction::Unavailable))
+    {
+        return Err("an action of the rule is disabled".to_owned());
+    }
+    Ok(())
+}
+
+/// Runs a rule on the first of its dead `letters`, and returns how many once the outputs are durable. It does not wait for room.
+pub(crate) async fn replay(
+    shared: &Shared,
+    rule: &str,
+    letters: &[Entry],
+) -> Result<usize, String> {
+    let sets = RuleSets::clone(&shared.rule_sets.borrow());
+    check_replay(&sets.workers, rule)?;
+    let mut worker = Worker::new(Stream::Rule(rule.into()));
+    worker
+        .inputs
+        .extend(letters.iter().cloned().map(Input::DeadLetter));
+    let (worker, _) = worker.run_once(shared, sets).await?;
+    Ok(letters.len() - worker.inputs.len())
 }
 
 /// Runs one rule on the inputs that shards have recorded for it, until the broker stops.

@@ -17,6 +17,7 @@ fn entry(id: &str, from: &str, actions: Vec<RuleAction>) -> RuleEntry {
         rule: Arc::new(rule.expect("it is valid")),
         mode: RuleMode::Inline(actions.into()),
         counters: Arc::new(RuleCounters::new(1)),
+        dead_letters: None,
     }
 }
 

@@ -60,8 +60,9 @@ pub use metrics::{
     Counters, Discard, Discards, Durations, Gauges, Histogram, Latencies, RefusalCause, Traffic,
 };
 pub use rules::{
-    BufferEvent, BufferLevel, BufferTarget, Lineage, RuleAction, RuleCount, RuleCounters,
-    RuleEffects, RuleEntry, RuleMode, RuleOptions, RuleReport, RuleRunner, RuleSet,
+    BufferEvent, BufferLevel, BufferTarget, DeadLetterRecord, FailedInput, Lineage, Progress,
+    RuleAction, RuleCount, RuleCounters, RuleEffects, RuleEntry, RuleMode, RuleOptions, RuleReport,
+    RuleRunner, RuleSet,
 };
 pub use settings::{
     AutoSubscription, CommitSettings, DelayedSettings, Durability, EventSettings, ListenerId,

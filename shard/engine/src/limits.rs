@@ -298,7 +298,7 @@ pub const SHARED_PAYLOAD_MIN: usize = 8192;
 /// slot. Full: timers that would add more are postponed.
 pub const BACKLOG_MAX: usize = 65_536;
 
-/// Republish actions in a row. Full: the next is discarded and counted, which ends a cycle of rules.
+/// Republish actions in a row. Full: the input of the next is a dead letter, which ends a cycle of rules.
 pub const RULE_DEPTH_MAX: u8 = 16;
 
 /// Messages that rules republish for one input, or that wait for all events of a shard. Full: more are discarded and
@@ -409,7 +409,8 @@ pub const LAST_ADDRESSES_MAX: usize = 4096;
 /// Declared streams and queues together. Full: a further declaration is refused.
 pub const STREAMS_MAX: usize = 1000;
 
-/// The size of a stream or queue while the disk budget is nearly used up. A larger one refuses its publishers.
+/// The size of a stream or queue while the disk budget is nearly used up. A larger one refuses its publishers,
+/// and a larger dead-letter queue of a rule drops new inputs.
 pub const PRESSURED_STREAM_BYTES_MAX: u64 = 16 << 20;
 
 /// Levels of the mount point in front of a Sparkplug birth. A birth under a longer one gets no certificate.

@@ -6,6 +6,7 @@
 //! (`engine/publish/rules.rs`), which the publisher's acknowledgement waits for. The set also carries the hooks of plugins (`clients/tap/hooks.rs`).
 
 mod counters;
+mod dead_letter;
 mod effects;
 mod lineage;
 mod order_key;
@@ -15,6 +16,7 @@ mod set;
 pub(crate) mod sparkplug;
 
 pub use self::counters::{BufferLevel, RuleCount, RuleCounters};
+pub use self::dead_letter::{DeadLetterRecord, FailedInput, Progress};
 pub use self::effects::{BufferEvent, RuleEffects, RuleReport};
 pub(crate) use self::effects::{FROM_MESSAGE_EVENT, Origin, Republication};
 pub use self::lineage::Lineage;

@@ -189,12 +189,22 @@ impl<'e> Evaluation<'e> {
     ///
     /// They exceed the budget.
     pub fn columns_json(&mut self) -> Result<&[u8], EvalError> {
+        self.columns()?.to_json()
+    }
+
+    /// All columns of the event but `metadata`, as the output of `SELECT *` has them.
+    ///
+    /// # Errors
+    ///
+    /// They exceed the budget.
+    pub fn columns(&mut self) -> Result<Output<'_>, EvalError> {
         let context = self.context("");
         let mut entries = Buffer::new(context);
         for column in context.event.kind().own_columns() {
             entries.push((column.name().as_bytes(), read(context, column)?))?;
         }
-        to_lossy_json(context, &Value::map(entries.finish()))
+        let value = Value::map(entries.finish());
+        Ok(Output { context, value })
     }
 
     #[inline(always)]

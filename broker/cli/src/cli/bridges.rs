@@ -31,24 +31,34 @@ pub enum ActionsCommand {
     DeadLetters(DeadLettersCommand),
 }
 
-/// What to do with the dead-letter queue of an action.
+/// What to do with the dead-letter queue of an action or a rule.
 #[derive(Debug, Subcommand)]
 pub enum DeadLettersCommand {
     /// Print all messages with their content, one JSON object per line
-    Download(BridgeId),
-    /// List the oldest messages with the target's answers
+    Download(DeadLetterOwner),
+    /// List the oldest messages with the reasons
     List {
-        /// Which action.
+        /// Which action or rule.
         #[command(flatten)]
-        target: BridgeId,
+        target: DeadLetterOwner,
         /// Maximum number of messages
         #[arg(long, default_value_t = 100)]
         limit: usize,
     },
     /// Delete all messages
-    Purge(BridgeId),
-    /// Send the messages again
-    Replay(BridgeId),
+    Purge(DeadLetterOwner),
+    /// Send the messages again, or run the rule on them
+    Replay(DeadLetterOwner),
+}
+
+/// The action or the rule that has a dead-letter queue.
+#[derive(Args, Debug)]
+pub struct DeadLetterOwner {
+    /// An action's type and name, such as `http:alerts`, or a rule's ID
+    pub id: String,
+    /// The target broker.
+    #[command(flatten)]
+    pub broker: BrokerArguments,
 }
 
 /// What to do with connectors, actions or sources.

@@ -2,14 +2,17 @@
 
 use clap::{Args, Subcommand};
 
-use super::BrokerArguments;
+use super::{BrokerArguments, DeadLettersCommand};
 
 /// The SQL rules of a running broker.
 #[derive(Debug, Subcommand)]
 pub enum RuleEngineCommand {
     /// Create a rule
     Add(NewRule),
-    /// Delete a rule
+    /// Manage the inputs on which a rule has failed
+    #[command(subcommand)]
+    DeadLetters(DeadLettersCommand),
+    /// Delete a rule with its dead letters
     Delete {
         /// The rule's ID
         id: String,

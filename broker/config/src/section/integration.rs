@@ -2,7 +2,7 @@
 
 use crate::Documents;
 use crate::field::section;
-use crate::value::Interval;
+use crate::value::{ByteCount, Interval, Limit};
 
 section! {
     /// SQL rules over messages and events.
@@ -13,6 +13,10 @@ section! {
         ignore_sys_message: bool = "true",
         /// Time limit of a `jq` call that does not give its own.
         jq_function_default_timeout: Interval = "10s"; in "1ms..10m",
+        /// Maximum size of each rule's dead-letter queue on each node. Beyond it, the oldest inputs are dropped.
+        max_dead_letter_bytes: ByteCount = "256MB"; in "1KB..1024GB",
+        /// How long an input stays in a rule's dead-letter queue.
+        dead_letter_ttl: Limit<Interval> = "14d"; in "1s..infinity",
     }
 }
 

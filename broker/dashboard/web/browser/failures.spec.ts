@@ -34,6 +34,18 @@ test("a device's pages show its rule errors, and link the actions that reject me
   await all.getByRole("link", { name: "http:store" }).click();
   await expect(page.getByRole("heading", { name: "Dead letters" })).toBeVisible();
 
+  await test.step("the rule's page shows and replays its own dead letter", async () => {
+    await page.goto(`${broker.url}/rules/editor?id=heat`);
+    const letters = page.locator(".card", { has: page.getByRole("heading", { name: "Dead letters" }) });
+    await letters.getByRole("button", { name: "View" }).click();
+    await expect(page.getByRole("dialog")).toContainText('"clientid": "s-10"');
+    await page.keyboard.press("Escape");
+    await broker.api("PUT", "/rules/heat", { sql: 'SELECT topic FROM "t"', actions: [] });
+    await letters.getByRole("button", { name: "Replay" }).click();
+    await page.getByRole("dialog").getByRole("button", { name: "Replay" }).click();
+    await expect(letters).toContainText("No dead letters.");
+  });
+
   await test.step("the alarm fits a phone", async () => {
     await page.setViewportSize({ width: 390, height: 800 });
     await expect

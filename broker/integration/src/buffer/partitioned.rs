@@ -108,6 +108,13 @@ impl Queue {
         self.appended.send_replace(());
     }
 
+    /// In a cluster, takes the entries that this node has sent to other leaders out of the level.
+    pub(crate) fn refresh_level(&self) {
+        if self.is_partitioned() {
+            self.update(|_| ());
+        }
+    }
+
     /// Changes the index, and shows its size to the shards.
     pub(super) fn update<R>(&self, change: impl FnOnce(&mut Merge) -> R) -> R {
         let mut merge = lock(&self.partitioned.merge);

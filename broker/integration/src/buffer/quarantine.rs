@@ -6,14 +6,14 @@ use core::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
-use shard_engine::Lineage;
+use shard_engine::{DeadLetterRecord, FailedInput, Lineage};
 use shard_rules::{Environment, Scratch};
 use shard_runtime::StoreHandle;
 use store_model::{BufferKey, Number};
 use tracing::warn;
 
-use super::{DEAD_LETTER_PREFIX, DEFERRED_PREFIX};
-use crate::{DeadLetter, lock};
+use super::{DEAD_LETTER_PREFIX, DEFERRED_PREFIX, RULE_OWNER_PREFIX};
+use crate::lock;
 
 /// The reason for an entry whose record the store cannot decode.
 pub(super) const DAMAGED: &str = "the record is damaged";
@@ -55,12 +55,15 @@ pub(super) fn validate(buffer: &str, output: &[u8]) -> Result<(), String> {
     if output.is_empty() {
         return Err(DAMAGED.to_owned());
     }
-    if buffer.starts_with(DEAD_LETTER_PREFIX) {
-        DeadLetter::split(output).ok_or("the dead letter is malformed")?;
-        return Ok(());
-    }
     SCRATCH.with_borrow_mut(|scratch| {
-        let decoded = if buffer.starts_with(DEFERRED_PREFIX) {
+        let decoded = if let Some(owner) = buffer.strip_prefix(DEAD_LETTER_PREFIX) {
+            let malformed = "the dead letter is malformed";
+            let content = DeadLetterRecord::decode(output).ok_or(malformed)?.content;
+            if !owner.starts_with(RULE_OWNER_PREFIX) {
+                return Ok(());
+            }
+            scratch.validate_recorded(FailedInput::decode(content).ok_or(malformed)?.event)
+        } else if buffer.starts_with(DEFERRED_PREFIX) {
             let (_, event) = Lineage::split(output).ok_or("the rule's input is cut short")?;
             scratch.validate_recorded(event)
         } else {
@@ -77,10 +80,11 @@ mod tests {
     #[test]
     fn each_kind_of_buffer_refuses_an_entry_that_is_cut_short() {
         // The output and the rule's input have one column, `a`, which is null.
-        let intact: [(&str, &[u8]); 3] = [
+        let intact: [(&str, &[u8]); 4] = [
             ("http:a", b"\x01\0\x08\x01\x01a\x01"),
             ("$rule:r", b"\0\0\0\0\0\0\0\0\0\0\x01\0\x04\x01a\x01\x01\0"),
             ("$dead:http:a", b"\x01\0\0\0\0\0\0\0\0\0\x02no"),
+            ("$dead:rule:r", b"\x01\0\0\0\0\0\0\0\0\0\x02no\0\0\0\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\0\x01\0\x04\x01a\x01\x01\0"),
         ];
         for (buffer, output) in intact {
             assert_eq!(validate(buffer, output), Ok(()));

@@ -36,10 +36,10 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn new(name: &str, backing: Arc<Backing>) -> Self {
+    pub(super) fn new(name: &str, level: Arc<BufferLevel>, backing: Arc<Backing>) -> Self {
         Self {
             name: name.into(),
-            level: Arc::default(),
+            level,
             backing,
             counted: OnceCell::new(),
             appended: watch::Sender::default(),

@@ -1,65 +1,56 @@
-//! A dead letter as the output of a buffer entry, whose own time is that of the rejection.
-//!
-//! ```text
-//! version 1 | created 8 | length of the reason 2 | reason | the rule's output
-//! ```
+//! A dead letter, as it is read from its queue.
 
 use std::sync::Arc;
 
 use broker_connectors::{Entry, Rejection};
 use bytes::Bytes;
+use shard_engine::DeadLetterRecord;
 
-const VERSION: u8 = 1;
-
-/// An output that an action could not deliver.
+/// An output that an action could not deliver, or an input on which a rule failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
     /// Its position in the queue. IDs increase, and have gaps.
     pub id: u64,
     /// The ID of the rule; empty if another action passed it on as a fallback.
     pub rule: Arc<str>,
-    /// When it entered the action's buffer, in Unix milliseconds.
+    /// When the rule ran, in Unix milliseconds.
     pub created_ms: u64,
     /// When it was rejected.
     pub rejected_ms: u64,
-    /// The target's answer, or why it could not be rendered.
+    /// The target's answer, why it could not be rendered, or the rule's error.
     pub reason: String,
-    /// The output, for `shard_rules::Scratch::restore`.
+    /// The output, for `shard_rules::Scratch::restore`, or an encoded `shard_engine::FailedInput`.
     pub output: Bytes,
 }
 
 pub(super) fn encode(Rejection { entry, reason }: &Rejection) -> Box<[u8]> {
-    let length = u16::try_from(reason.len()).unwrap_or(u16::MAX);
-    let parts = [
-        &[VERSION][..],
-        &entry.created_ms.to_be_bytes(),
-        &length.to_be_bytes(),
-        &reason.as_bytes()[..length.into()],
-        &entry.output,
-    ];
-    parts.concat().into()
+    let record = DeadLetterRecord {
+        created_ms: entry.created_ms,
+        reason: reason.as_bytes(),
+        content: &entry.output,
+    };
+    record.encode()
 }
 
 impl DeadLetter {
-    /// The creation time, the reason and the output in a record.
-    pub(crate) fn split(record: &[u8]) -> Option<(u64, &[u8], &[u8])> {
-        let (created, rest) = record.strip_prefix(&[VERSION])?.split_first_chunk()?;
-        let (length, rest) = rest.split_first_chunk()?;
-        let (reason, output) = rest.split_at_checked(u16::from_be_bytes(*length).into())?;
-        Some((u64::from_be_bytes(*created), reason, output))
-    }
-
     /// A damaged record has no output, and says so in its reason.
     pub(super) fn decode(entry: &Entry) -> Self {
-        let (created_ms, reason, output) =
-            Self::split(&entry.output).unwrap_or((0, b"the record is damaged", &[]));
+        let DeadLetterRecord {
+            created_ms,
+            reason,
+            content,
+        } = DeadLetterRecord::decode(&entry.output).unwrap_or(DeadLetterRecord {
+            created_ms: 0,
+            reason: b"the record is damaged",
+            content: &[],
+        });
         Self {
             id: entry.position,
             rule: Arc::clone(&entry.rule),
             created_ms,
             rejected_ms: entry.created_ms,
             reason: String::from_utf8_lossy(reason).into_owned(),
-            output: entry.output.slice_ref(output),
+            output: entry.output.slice_ref(content),
         }
     }
 }

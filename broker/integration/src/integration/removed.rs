@@ -8,7 +8,8 @@ use shard_engine::Discard;
 use tokio::time::sleep;
 
 use super::{Integration, Shared, deferred_buffer};
-use crate::dead_letters::buffer_name;
+use crate::buffer::{DEAD_LETTER_PREFIX, DEFERRED_PREFIX, RULE_OWNER_PREFIX};
+use crate::dead_letters::{buffer_name, rule_buffer_name};
 use crate::{Catalog, lock};
 
 /// How long a buffer is kept after a reload or a rollback has removed its action or rule.
@@ -31,8 +32,20 @@ pub(super) fn buffers(previous: &Catalog, next: &Catalog) -> Vec<String> {
         .filter(|id| !next.rules.contains_key(*id));
     actions
         .flat_map(|name| [name.to_owned(), buffer_name(name)])
-        .chain(rules.map(|id| deferred_buffer(id)))
+        .chain(rules.flat_map(|id| [deferred_buffer(id), rule_buffer_name(id)]))
         .collect()
+}
+
+/// Whether `catalog` has the action or the rule that owns a buffer.
+fn is_declared(catalog: &Catalog, buffer: &str) -> bool {
+    let owner = buffer.strip_prefix(DEAD_LETTER_PREFIX).unwrap_or(buffer);
+    let rule = owner
+        .strip_prefix(DEFERRED_PREFIX)
+        .or_else(|| owner.strip_prefix(RULE_OWNER_PREFIX));
+    rule.map_or_else(
+        || catalog.plan.actions().any(|(name, _)| name == owner),
+        |id| catalog.rules.contains_key(id),
+    )
 }
 
 impl Integration {
@@ -93,7 +106,7 @@ impl Shared {
         for _ in 0..rounds {
             sleep(PURGE_INTERVAL).await;
             let _applying = self.applying.lock().await;
-            if buffers(&self.catalog(), &Catalog::default()).contains(&name) {
+            if is_declared(&self.catalog(), &name) {
                 return;
             }
             self.purge(&name, reason).await;

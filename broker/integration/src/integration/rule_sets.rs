@@ -57,6 +57,7 @@ impl Shared {
             ),
             mode,
             counters: Arc::new(RuleCounters::new(1)),
+            dead_letters: None,
         });
         let rules = enabled().map(|rule| self.entry(catalog, rule, is_for_shards));
         let entries = births
@@ -103,6 +104,7 @@ impl Shared {
             rule: Arc::clone(&rule.rule),
             mode,
             counters: Arc::clone(&rule.state.counters),
+            dead_letters: Some(self.dead_letter_target(catalog, &rule.id)),
         }
     }
 }

@@ -211,6 +211,24 @@ def test_a_replay_leaves_room_for_new_messages(broker, target):
     assert broker.client("c").publish("t/1", "new", 1).code < 0x80
 
 
+def test_the_replay_of_a_rule_needs_its_actions_and_leaves_room_in_their_buffers(broker, target):
+    broker.expect_log("dead_letters|rule_failing")
+    letters = "/rules/r/dead_letters"
+    connector(broker, "http", {"url": target.url})
+    action(broker, "http", {"body": "${payload}"}, options={"max_buffer_bytes": "8KB"})
+    rule(broker, 'SELECT payload.n AS payload FROM "t/#"', "http:a")
+    sent = [b"x%1000d" % number for number in range(10)]
+    publish(broker, *sent)
+    ok(broker, "PUT", "/rules/r", {"sql": SELECT})
+    ok(broker, "PUT", f"{ACTION}/enable/false")
+    assert call(broker, "POST", f"{letters}/replay")[1]["message"] == "an action of the rule is disabled"
+    ok(broker, "PUT", f"{ACTION}/enable/true")
+    assert ok(broker, "POST", f"{letters}/replay") == {"count": 4, "remaining": 6}
+    target.start()
+    until(lambda: ok(broker, "POST", f"{letters}/replay")["remaining"] == 0, "all are replayed", 40, 0.1)
+    assert target.bodies(10) == sent
+
+
 def test_a_backup_has_the_queue_and_the_command_line_manages_it(start, target):
     source = start()
     reject_bad(source, target)

@@ -35,6 +35,7 @@ pub(super) fn rules() -> Arc<RuleSet> {
         rule: Arc::new(rule.expect("it is valid")),
         mode: RuleMode::Inline(Arc::new([RuleAction::Buffer(buffer)])),
         counters: Arc::new(RuleCounters::new(1)),
+        dead_letters: None,
     };
     Arc::new(RuleSet::new(vec![entry], RuleOptions::default()))
 }

@@ -27,6 +27,7 @@ pub(super) fn rule_set(settings: &BenchSettings) -> Arc<RuleSet> {
             id: id.into(),
             mode: RuleMode::Inline(Arc::new([])),
             counters: Arc::new(RuleCounters::new(2)),
+            dead_letters: None,
         }
     };
     Arc::new(RuleSet::new(

@@ -251,7 +251,8 @@ impl TapState {
     fn prepare(&mut self, journal: &Journal, now: Instant) {
         let nanos = journal.clock().at(now).0 * 1_000_000 + now.as_nanos() % 1_000_000;
         self.runner.set_time(nanos.cast_signed());
-        self.runner.set_shard_state(now, journal.holds_publishers());
+        self.runner
+            .set_shard_state(now, journal.holds_publishers(), journal.pressure());
     }
 }
 

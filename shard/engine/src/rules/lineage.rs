@@ -73,6 +73,15 @@ impl Lineage {
         }
     }
 
+    /// The lineage with which a dead letter is replayed: it has the limits of a new message, and still cannot loop.
+    pub(super) fn restarted(self) -> Self {
+        Self {
+            last_rule: self.last_rule,
+            is_from_message_event: self.is_from_message_event,
+            ..Self::root(true)
+        }
+    }
+
     /// Splits an entry in the buffer of a deferred rule into its lineage and its recorded event.
     #[must_use]
     pub fn split(entry: &[u8]) -> Option<(Self, &[u8])> {

@@ -1,16 +1,19 @@
 //! Evaluating rules on one event, and turning their outputs into effects. Shards and worker threads share this code.
 
 mod admission;
+mod failure;
 
 use std::sync::Arc;
 
 use shard_rules::{
     Environment, Evaluation, Event, EventKind, Hook, HookContext, Output, Republish, Scratch,
 };
-use store_model::{Append, UnixMillis};
+use store_model::{Append, DiskPressure, UnixMillis};
 use wire_message::Instant;
 
+use self::failure::{Failure, RuleFailure};
 use super::counters::RuleCount;
+use super::dead_letter::{Attempt, Progress};
 use super::effects::{
     FROM_MESSAGE_EVENT, REPUBLISHED, Republication, RuleEffects, RuleReport, to_message,
 };
@@ -18,8 +21,7 @@ use super::lineage::Lineage;
 use super::order_key::order_key;
 use super::set::{BufferTarget, RuleAction, RuleEntry, RuleMode, RuleOptions, RuleSet};
 use crate::limits::{
-    RULE_DEPTH_MAX, RULE_ERRORS_PER_SECOND_MAX, RULE_INPUT_SHOWN_BYTES_MAX, RULE_JOB_BYTES_MAX,
-    RULE_JOB_MESSAGES_MAX, RULE_REPORT_BYTES_PER_SECOND_MAX,
+    RULE_DEPTH_MAX, RULE_JOB_BYTES_MAX, RULE_JOB_MESSAGES_MAX, RULE_REPORT_BYTES_PER_SECOND_MAX,
 };
 
 /// What a report costs besides its content, in bytes.
@@ -41,6 +43,9 @@ struct State {
     now: Instant,
     last_stamp: Instant,
     is_store_behind: bool,
+    pressure: DiskPressure,
+    /// What earlier runs have done, while a dead letter is replayed.
+    replayed: Option<Box<Progress>>,
     /// The number of partitions on a shard of a cluster node, and otherwise zero.
     partitions: u16,
     /// Whether too much awaits the confirmation of partition leaders.
@@ -51,19 +56,6 @@ struct State {
     second: i64,
     errors: u32,
     report_bytes: usize,
-}
-
-/// Why an action was not done.
-enum Failure {
-    Discarded(&'static str),
-    Failed(String),
-    OutOfService,
-}
-
-impl From<shard_rules::EvalError> for Failure {
-    fn from(error: shard_rules::EvalError) -> Self {
-        Self::Failed(error.to_string())
-    }
 }
 
 /// The evaluation of one rule on one event.
@@ -96,9 +88,20 @@ impl RuleRunner {
         self.state.now_ns = now_ns;
     }
 
-    /// Sets the monotonic time and whether the store is lagging.
-    pub(crate) const fn set_shard_state(&mut self, now: Instant, is_store_behind: bool) {
+    /// Has the next runs skip the actions that have succeeded for a dead letter. `None` for any other input.
+    pub fn set_replayed(&mut self, progress: Option<Progress>) {
+        self.state.replayed = progress.map(Box::new);
+    }
+
+    /// Sets the monotonic time, whether the store is lagging, and how full it is.
+    pub(crate) const fn set_shard_state(
+        &mut self,
+        now: Instant,
+        is_store_behind: bool,
+        pressure: DiskPressure,
+    ) {
         self.state.now = now;
+        self.state.pressure = pressure;
         self.state.is_store_behind = is_store_behind;
     }
 
@@ -157,8 +160,8 @@ impl RuleRunner {
                 state: &mut self.state,
                 effects,
             };
-            if let Err(error) = run.evaluate(&mut evaluation) {
-                run.report_error(error, &mut evaluation);
+            if let Err(failure) = run.evaluate(&mut evaluation) {
+                run.handle_failure(*failure, &mut evaluation);
             }
         };
         let entries = rules.iter().map(|number| &set.entries[*number as usize]);
@@ -229,8 +232,8 @@ impl Run<'_> {
         (now.0 - before.0, now.1 - before.1)
     }
 
-    /// Runs the rule and its actions. Returns the last error.
-    fn evaluate(&mut self, evaluation: &mut Evaluation<'_>) -> Result<(), String> {
+    /// Runs the rule and its actions.
+    fn evaluate(&mut self, evaluation: &mut Evaluation<'_>) -> Result<(), Box<RuleFailure>> {
         let entry = self.entry;
         let actions = match &entry.mode {
             RuleMode::Inline(actions) => actions,
@@ -248,40 +251,46 @@ impl Run<'_> {
                 return Ok(());
             }
         };
-        let outputs = evaluation.run(&entry.rule).map_err(|error| {
-            self.count(RuleCount::Exception);
-            error.to_string()
-        })?;
-        self.count(if outputs.len() == 0 {
+        let outputs = evaluation
+            .run(&entry.rule)
+            .map_err(|error| self.statement_failed(error.to_string()))?;
+        let count = outputs.len();
+        self.count(if count == 0 {
             RuleCount::NoResult
         } else {
             RuleCount::Passed
         });
-        let mut result = Ok(());
-        for output in outputs {
-            for action in &**actions {
-                self.count(RuleCount::Actions);
-                let (count, error) = match self.act(action, &output) {
-                    Ok(()) => continue,
-                    Err(Failure::Discarded(why)) => (RuleCount::ActionDiscarded, why.to_owned()),
-                    Err(Failure::Failed(why)) => (RuleCount::ActionFailed, why),
-                    Err(Failure::OutOfService) => (
-                        RuleCount::ActionOutOfService,
-                        "the action is disabled".to_owned(),
-                    ),
+        let mut failed = None;
+        for (index, output) in outputs.enumerate() {
+            for (position, action) in actions.iter().enumerate() {
+                let attempt = || Attempt {
+                    outputs: count,
+                    output: index,
+                    actions,
+                    action: position,
                 };
-                self.count(count);
-                result = Err(error);
+                if self
+                    .state
+                    .replayed
+                    .as_ref()
+                    .is_some_and(|it| it.has_done(attempt()))
+                {
+                    continue;
+                }
+                self.count(RuleCount::Actions);
+                if let Err(failure) = self.act(action, &output) {
+                    self.action_failed(failure, attempt(), &mut failed);
+                }
             }
         }
-        result
+        failed.map_or(Ok(()), Err)
     }
 
     fn defer(
         &mut self,
         buffer: &BufferTarget,
         evaluation: &mut Evaluation<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Box<RuleFailure>> {
         let recorded = evaluation.record().map(|event| self.lineage.join(event));
         let error = match recorded.map(|entry| self.append(buffer, entry)) {
             Ok(Ok(())) => return Ok(()),
@@ -289,7 +298,7 @@ impl Run<'_> {
             Err(error) => error.to_string(),
         };
         self.count(RuleCount::Exception);
-        Err(error)
+        Err(RuleFailure::without_dead_letter(error).into())
     }
 
     /// Performs one action. The outcome of a buffered one is counted later, by the buffer's consumer.
@@ -321,11 +330,7 @@ impl Run<'_> {
     fn append(&mut self, buffer: &BufferTarget, output: Box<[u8]>) -> Result<(), Failure> {
         let is_acknowledged = self.lineage.is_acknowledged;
         if !buffer.has_room(is_acknowledged) {
-            buffer.level.count_dropped();
-            if is_acknowledged {
-                let report = RuleReport::BufferFull(Arc::clone(&buffer.name));
-                self.effects.reports.push(report);
-            }
+            self.count_dropped(buffer);
             return Err(Failure::Discarded("the action's buffer is full"));
         }
         if (self.state.is_store_behind || self.state.are_leaders_behind) && !is_acknowledged {
@@ -343,6 +348,15 @@ impl Run<'_> {
         Ok(())
     }
 
+    #[cold]
+    fn count_dropped(&mut self, buffer: &BufferTarget) {
+        buffer.level.count_dropped();
+        if self.lineage.is_acknowledged {
+            let report = RuleReport::BufferFull(Arc::clone(&buffer.name));
+            self.effects.reports.push(report);
+        }
+    }
+
     fn republish(
         &mut self,
         republish: &Republish,
@@ -356,7 +370,7 @@ impl Run<'_> {
             ));
         }
         if self.lineage.depth >= RULE_DEPTH_MAX {
-            return Err(Failure::Discarded(
+            return Err(Failure::OverLimit(
                 "republish: too many rules in a row; is there a cycle?",
             ));
         }
@@ -365,7 +379,7 @@ impl Run<'_> {
             || bytes >= RULE_JOB_BYTES_MAX
             || self.lineage.is_detached && self.lineage.budget.is_spent_by(self.used())
         {
-            return Err(Failure::Discarded(
+            return Err(Failure::OverLimit(
                 "republish: one message caused too many others",
             ));
         }
@@ -392,20 +406,5 @@ impl Run<'_> {
             .republications
             .push_back(Republication { message, origin });
         Ok(())
-    }
-
-    #[cold]
-    fn report_error(&mut self, error: String, evaluation: &mut Evaluation<'_>) {
-        self.state.start_second();
-        if self.state.errors >= RULE_ERRORS_PER_SECOND_MAX {
-            return;
-        }
-        self.state.errors += 1;
-        let input = evaluation.columns_json().unwrap_or_default();
-        let input = input[..input.len().min(RULE_INPUT_SHOWN_BYTES_MAX)].into();
-        let rule = Arc::clone(&self.entry.id);
-        self.effects
-            .reports
-            .push(RuleReport::Error { rule, error, input });
     }
 }

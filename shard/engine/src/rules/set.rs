@@ -37,6 +37,12 @@ impl BufferTarget {
         self.refuses && self.level.bytes() >= self.bytes_max
     }
 
+    /// Whether a replay of dead letters must stop, to leave room for new entries.
+    #[must_use]
+    pub fn is_half_full(&self) -> bool {
+        self.level.bytes() >= self.bytes_max / 2
+    }
+
     /// An entry that cannot be refused any more, because its message has been accepted, may use a reserve.
     pub(crate) fn has_room(&self, is_acknowledged: bool) -> bool {
         let reserve = if self.refuses && is_acknowledged {
@@ -88,6 +94,8 @@ pub struct RuleEntry {
     pub mode: RuleMode,
     /// Its metrics.
     pub counters: Arc<RuleCounters>,
+    /// Where the inputs on which it fails are kept. It never refuses a publish.
+    pub dead_letters: Option<BufferTarget>,
 }
 
 impl RuleEntry {
@@ -114,7 +122,8 @@ impl RuleEntry {
         matches!(&self.mode, RuleMode::Inline(actions) if actions.iter().any(is_seen))
     }
 
-    pub(crate) fn buffers(&self) -> impl Iterator<Item = &BufferTarget> {
+    /// The buffers of its actions, or that of its inputs if it is deferred.
+    pub fn buffers(&self) -> impl Iterator<Item = &BufferTarget> {
         let (actions, own) = match &self.mode {
             RuleMode::Inline(actions) => (&actions[..], None),
             RuleMode::Deferred(buffer) => (&[][..], Some(buffer)),

@@ -4,14 +4,14 @@ use core::ops::ControlFlow;
 use core::time::Duration;
 use std::sync::Arc;
 
-use shard_engine::limits::RULE_DEPTH_MAX;
+use shard_engine::limits::{PRESSURED_STREAM_BYTES_MAX, RULE_DEPTH_MAX};
 use shard_engine::{
     BufferTarget, ControlInput, ControlOutput, RuleAction, RuleCount, RuleCounters, RuleEntry,
     RuleMode, RuleOptions, RuleReport, RuleSet, Settings,
 };
 use shard_rules::{Republish, RepublishSettings, Rule};
 use store_memory::Disk;
-use store_model::{BufferKey, Number, walk_buffer};
+use store_model::{BufferKey, DiskPressure, Number, walk_buffer};
 use wire_message::Qos;
 use wire_mqtt::{Packet, Publish, ReasonCode, Version};
 
@@ -25,6 +25,7 @@ pub(crate) fn rule(id: &str, sql: &str, actions: impl Into<Arc<[RuleAction]>>) -
         rule: Arc::new(Rule::compile(id, sql).expect("it is valid")),
         mode: RuleMode::Inline(actions.into()),
         counters: Arc::new(RuleCounters::new(4)),
+        dead_letters: None,
     }
 }
 
@@ -260,6 +261,57 @@ fn an_acknowledgement_waits_until_the_outputs_are_durable() {
         let back = broker.connect(&persistent(Version::V5, "away"));
         let found = (stored_entries(&broker), broker.payloads(back).len());
         assert_eq!(found, if is_buffered { (1, 0) } else { (0, 1) });
+    }
+}
+
+/// A rule that fails unless the payload is JSON.
+fn failing(dead_letter_bytes_max: u64) -> RuleEntry {
+    RuleEntry {
+        dead_letters: Some(BufferTarget {
+            refuses: false,
+            ..buffer(dead_letter_bytes_max)
+        }),
+        ..rule("r", r#"SELECT payload.n FROM "t""#, [])
+    }
+}
+
+#[test]
+fn an_acknowledgement_waits_until_the_dead_letter_is_durable() {
+    let mut broker = Broker::stored(Settings::default(), 1, Disk::new());
+    install(&mut broker, &[&failing(1 << 20)]);
+    let publisher = broker.client(Version::V5, "p");
+    broker.is_store_stalled = true;
+    broker.publish(publisher, "t", "{}", Qos::AtLeastOnce);
+    assert_eq!(acks(&mut broker, publisher).len(), 1);
+    broker.publish(publisher, "t", "{", Qos::AtLeastOnce);
+    assert_eq!(acks(&mut broker, publisher), []);
+    broker.resume_store();
+    assert_eq!(acks(&mut broker, publisher).len(), 1);
+    let disk = broker.store.take().expect("there is one").crash();
+    let broker = Broker::stored(Settings::default(), 1, disk);
+    assert_eq!(stored_entries(&broker), 1);
+}
+
+#[test]
+fn dead_letters_without_room_are_counted_and_refuse_no_publisher() {
+    for (bytes_max, pressure) in [
+        (PRESSURED_STREAM_BYTES_MAX, DiskPressure::Normal),
+        (1 << 30, DiskPressure::High),
+        (1 << 30, DiskPressure::Exhausted),
+    ] {
+        let mut broker = Broker::stored(Settings::default(), 1, Disk::new());
+        let rule = failing(bytes_max);
+        let level = &rule.dead_letters.as_ref().expect("it has them").level;
+        level.add(0, PRESSURED_STREAM_BYTES_MAX - 1);
+        install(&mut broker, &[&rule]);
+        broker.set_disk_pressure(pressure);
+        let publisher = broker.client(Version::V5, "p");
+        for _ in 0..3 {
+            broker.publish(publisher, "t", "{", Qos::AtLeastOnce);
+        }
+        let accepted = [ReasonCode::NoMatchingSubscribers; 3];
+        assert_eq!(acks(&mut broker, publisher), accepted);
+        assert_eq!((level.entries(), level.dropped()), (1, 2));
     }
 }
 

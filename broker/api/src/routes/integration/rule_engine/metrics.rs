@@ -2,6 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::{Extension, Json};
+use broker_connectors::Depth;
 use broker_control::BrokerHandle;
 use broker_integration::{Integration, RuleError, RuleMetrics};
 use serde::Serialize;
@@ -50,10 +51,18 @@ pub(crate) struct SqlRuleCounts {
     /// Dropped at a limit, such as a full buffer or a cycle of rules
     #[serde(rename = "actions.discarded")]
     discarded: u64,
+    /// Inputs in the dead-letter queue now
+    dead_letters: u64,
+    /// Their size
+    #[serde(rename = "dead_letters.bytes")]
+    dead_letters_bytes: u64,
+    /// Inputs dropped at a limit of the dead-letter queue, since the start
+    #[serde(rename = "dead_letters.dropped")]
+    dead_letters_dropped: u64,
 }
 
-impl From<RuleMetrics> for SqlRuleCounts {
-    fn from(metrics: RuleMetrics) -> Self {
+impl SqlRuleCounts {
+    fn new(metrics: RuleMetrics, letters: Depth) -> Self {
         let count = |count| metrics.count(count);
         Self {
             matched: metrics.matched(),
@@ -70,6 +79,9 @@ impl From<RuleMetrics> for SqlRuleCounts {
             out_of_service: count(RuleCount::ActionOutOfService),
             unknown: count(RuleCount::ActionFailed),
             discarded: count(RuleCount::ActionDiscarded),
+            dead_letters: letters.entries,
+            dead_letters_bytes: letters.bytes,
+            dead_letters_dropped: letters.dropped,
         }
     }
 }
@@ -107,7 +119,8 @@ pub(crate) async fn show_rule_metrics(
     Extension(integration): Extension<Integration>,
     PathParams(id): PathParams,
 ) -> Result<Json<SqlRuleMetrics>, Problem> {
-    let metrics = SqlRuleCounts::from(find(&integration, &id)?.state.metrics());
+    let metrics = find(&integration, &id)?.state.metrics();
+    let metrics = SqlRuleCounts::new(metrics, integration.rule_dead_letter_depth(&id));
     let node_metrics = vec![SqlRuleNodeMetrics {
         node: broker.node().name,
         metrics: metrics.clone(),

@@ -30,9 +30,18 @@ const sum = (counters: Counts["total"], ...names: string[]) =>
   names.reduce((total, name) => total + (counters[name] ?? 0), 0);
 
 async function readRule({ id }: Rule): Promise<Failures> {
-  const failed = sum(await readCounters(url`/rules/${id}`), "failed.exception", "actions.failed", "actions.discarded");
+  const counters = await readCounters(url`/rules/${id}`);
+  const failed = sum(counters, "failed.exception", "actions.failed", "actions.discarded");
   const errors = failed ? await find<Schemas["SqlRuleError"][]>(url`/rules/${id}/errors`) : [];
-  return { id, kind: t("Rule"), page: url`/rules/editor?id=${id}`, failed, errors, reason: errors?.[0]?.error };
+  return {
+    id,
+    kind: t("Rule"),
+    page: url`/rules/editor?id=${id}`,
+    failed,
+    deadLetters: counters.dead_letters,
+    errors,
+    reason: errors?.[0]?.error,
+  };
 }
 
 async function readAction(action: Resource): Promise<Failures> {
@@ -104,7 +113,7 @@ export function RuleFailures({ clientid }: { clientid: string }) {
                   {rows.length > 0 && (
                     <Banner tone="warn">
                       {t(
-                        "These counts cover all clients, and may include this one. A rule keeps only its last ten errors, and dead letters do not record their client.",
+                        "These counts cover all clients, and may include this one. A rule keeps only its last ten errors, and the dead letters of an action do not record their client.",
                       )}
                     </Banner>
                   )}

@@ -23,6 +23,7 @@ import { Banner, Card, Figures, Page } from "../../ui/layout";
 import { notify } from "../../ui/overlays";
 import { Empty, Loaded } from "../../ui/states";
 import { useUnsavedWarning } from "../../ui/unsaved";
+import { DeadLetters } from "./DeadLetters";
 
 const BLANK: Rule = {
   id: "",
@@ -62,6 +63,11 @@ function Counters({ id }: { id: string }) {
       ])}
     />
   );
+}
+
+function RuleDeadLetters({ id }: { id: string }) {
+  const total = useRuleCounts([id])?.get(id)?.total.dead_letters;
+  return <DeadLetters owner="rules" id={id} total={total} />;
 }
 
 function ActionList({ actions, onChange }: { actions: Action[]; onChange: (actions: Action[]) => void }) {
@@ -166,6 +172,7 @@ function Editor({ initial, sample, named }: { initial: Rule; sample?: Json; name
         )}
       </div>
       {exists && <RecentErrors id={initial.id} />}
+      {exists && <RuleDeadLetters id={initial.id} />}
     </Page>
   );
 }

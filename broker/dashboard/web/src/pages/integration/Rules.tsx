@@ -97,7 +97,11 @@ export function Rules() {
                     icon={<Workflow />}
                     onClick={() => navigate(url`/flows/designer?id=${flowIdOf(row)}`)}
                   />
-                  <Delete name={row.id} run={() => send("DELETE", url`/rules/${row.id}`)} />
+                  <Delete
+                    name={row.id}
+                    effect={t("Its queued messages and dead letters are deleted too.")}
+                    run={() => send("DELETE", url`/rules/${row.id}`)}
+                  />
                 </>
               )}
             />

@@ -14,6 +14,8 @@ import { Webhooks } from "./Webhooks";
 /** The page that has the cause. */
 export function alarmPage({ code, args }: Schemas["Alarm"]) {
   const subject = args?.subject ?? "";
+  if (code === "dead_letters" && subject.startsWith("rule:"))
+    return url`/rules/editor?id=${subject.slice("rule:".length)}`;
   if (["action", "action_buffer", "action_failing", "dead_letters"].includes(code))
     return url`/actions/detail?id=${subject}`;
   if (["messages_dropped", "queue_full", "waiting_full", "subscriptions_revoked"].includes(code)) return "/drops";
