@@ -76,16 +76,16 @@ fn qos_0_in_flight_to_an_unreachable_node_is_dropped_and_counted_once() {
 }
 
 #[test]
-fn messages_and_confirmations_are_acknowledged_lazily_and_no_puback_waits_for_that() {
-    for (filter, qos, is_confirmed) in [
-        ("t", Qos::AtMostOnce, false),
-        ("t", Qos::AtLeastOnce, false),
-        ("$share/g/t", Qos::AtLeastOnce, true),
+fn frames_are_acknowledged_lazily_unless_a_puback_waits_for_that() {
+    for (filter, qos, is_lazy, is_confirmed) in [
+        ("t", Qos::AtMostOnce, true, false),
+        ("t", Qos::AtLeastOnce, false, false),
+        ("$share/g/t", Qos::AtLeastOnce, true, true),
     ] {
         let (mut nodes, publisher, _) = with_pair(filter);
         nodes.publish_together(publisher, &[qos]);
         nodes.settle();
-        assert!(nodes.unsettled_bytes(0, 1) > 0, "{filter} {qos:?}");
+        assert_eq!(nodes.unsettled_bytes(0, 1) > 0, is_lazy, "{filter} {qos:?}");
         assert_eq!(nodes.unsettled_bytes(1, 0) > 0, is_confirmed);
         let pubacks = nodes.brokers[0].take(publisher).len();
         assert_eq!(pubacks, usize::from(qos == Qos::AtLeastOnce));
@@ -108,7 +108,7 @@ fn lazy_acknowledgements_are_bounded_by_bytes() {
 #[test]
 fn a_temporary_partition_causes_no_duplicates() {
     for steps in 0..12 {
-        let mut nodes = Nodes::new(&[1, 1]);
+        let mut nodes = Nodes::new(&[1, 1, 1]);
         let (publisher, _) = nodes.connect_clean(0, "p");
         let (client, _) = nodes.connect_clean(1, "s");
         nodes.subscribe(1, client, "t", Qos::AtLeastOnce);
@@ -131,8 +131,24 @@ fn a_temporary_partition_causes_no_duplicates() {
 }
 
 #[test]
+fn a_node_without_a_majority_refuses_a_message_for_the_other_side() {
+    let (mut nodes, publisher, client) = with_pair("t");
+    nodes.cut(0, 1, true);
+    nodes.publish_together(publisher, &[Qos::AtLeastOnce]);
+    nodes.advance(11 * SECOND);
+    let packets = nodes.brokers[0].take(publisher);
+    assert!(
+        matches!(&packets[..], [it] if it.starts_with("Disconnect")),
+        "{packets:?}"
+    );
+    nodes.cut(0, 1, false);
+    nodes.advance(SECOND);
+    assert!(nodes.receive(1, client).is_empty());
+}
+
+#[test]
 fn a_message_expires_while_queued_for_an_unreachable_node() {
-    let mut nodes = Nodes::new(&[1, 1]);
+    let mut nodes = Nodes::new(&[1, 1, 1]);
     let (publisher, _) = nodes.connect_clean(0, "p");
     let (client, _) = nodes.connect_clean(1, "s");
     nodes.subscribe(1, client, "t", Qos::AtLeastOnce);
@@ -152,14 +168,14 @@ fn a_message_expires_while_queued_for_an_unreachable_node() {
 
 #[test]
 fn an_exiting_node_that_accepts_a_connection_blocks_no_publisher() {
-    let mut nodes = Nodes::new(&[1, 1]);
+    let mut nodes = Nodes::new(&[1, 1, 1]);
     let [local, remote] = [(0, "near"), (1, "far")].map(|(node, name)| {
         let (client, _) = nodes.connect_clean(node, name);
         nodes.subscribe(node, client, "t", Qos::AtLeastOnce);
         client
     });
     let (publisher, _) = nodes.connect_clean(0, "p");
-    nodes.cut(0, 1, true);
+    nodes.fail(1);
     assert!(nodes.publish(0, publisher, "t", "1"));
     nodes.set_unanswered_connection(1, true);
     assert!(nodes.publish(0, publisher, "t", "2"));
@@ -217,8 +233,8 @@ fn publishes_of_one_read_share_a_frame_and_are_acknowledged() {
 fn a_restarted_node_does_not_get_qos_0_again() {
     let (mut nodes, publisher, client) = with_pair("t");
     nodes.publish_together(publisher, &[Qos::AtMostOnce, Qos::AtLeastOnce]);
-    nodes.settle();
-    assert_eq!(nodes.receive(1, client), ["0", "1"]);
+    assert!(nodes.step(0));
+    assert_eq!(nodes.brokers[1].payloads(client), ["0", "1"]);
     assert!(nodes.unsettled_bytes(0, 1) > 0);
     nodes.restart(1);
     nodes.advance(SECOND);

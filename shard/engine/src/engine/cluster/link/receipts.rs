@@ -3,7 +3,7 @@
 //! A PUBACK or PUBREC waits until every live node with a subscriber has the message. Otherwise the client could move to
 //! another node, and a later message would overtake this one.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use wire_message::{Instant, ShardId, ShardSet};
 
@@ -71,16 +71,26 @@ impl Receipts {
         pending.map_or_else(Vec::new, |it| core::mem::take(&mut it.refused))
     }
 
-    /// Removes the first frames of a node, as far as `is_void` holds, and returns those of clients.
+    /// Takes all frames of the clients that have one for which `is_void` holds. A later one must not overtake its repetition.
     pub(crate) fn take_void(
         &mut self,
         node: ShardId,
         is_void: impl Fn(&Expected) -> bool,
     ) -> Vec<Expected> {
-        self.0.get_mut(&node).map_or_else(Vec::new, |it| {
-            let count = it.frames.partition_point(is_void);
-            let void = it.frames.drain(..count);
-            void.filter(|it| it.publisher.is_some()).collect()
-        })
+        let Some(Pending { frames, .. }) = self.0.get_mut(&node) else {
+            return Vec::new();
+        };
+        let first = frames.iter().take_while(|it| is_void(it));
+        let publishers: BTreeSet<_> = first.filter_map(|it| it.publisher).collect();
+        let is_theirs =
+            |frame: &Expected| frame.publisher.is_some_and(|it| publishers.contains(&it));
+        let void = frames.iter().copied().filter(is_theirs).collect();
+        frames.retain(|it| !is_theirs(it));
+        void
+    }
+
+    /// Whether a frame to a node is awaited.
+    pub(crate) fn is_pending(&self, node: ShardId) -> bool {
+        self.0.get(&node).is_some_and(|it| !it.frames.is_empty())
     }
 }

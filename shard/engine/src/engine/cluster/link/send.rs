@@ -50,9 +50,9 @@ impl Engine {
         }
         let node = self.node_shard(peer);
         let is_given_up = self.stopping.has_begun() && !link.is_connected();
-        let is_awaited = self.cluster.liveness.is_live(node) && !is_given_up;
+        let is_live = self.cluster.liveness.is_live(node);
         let mut publishers = self.cluster.receipts.take_refused(node);
-        if has_reconnected || !is_awaited {
+        if has_reconnected || is_given_up || !is_live {
             // After an absence, the clients may have repeated these messages through another node, and sent later ones.
             let state = self.cluster.replicated.as_deref();
             let void = self.cluster.receipts.take_void(node, |frame| {
@@ -68,6 +68,8 @@ impl Engine {
         if let Some(slots) = link.poll_room() {
             self.handle_input(Input::Room { to: node, slots }, now, out);
         }
+        // A shutdown does not wait for the messages of closed connections.
+        let is_awaited = is_live && (!is_given_up || self.cluster.receipts.is_pending(node));
         if let Some(through) = link.poll_acknowledged(is_awaited) {
             self.cluster.receipts.acknowledge(node, through);
             let from = node;

@@ -412,6 +412,14 @@ impl Engine {
             state.note_absence(now);
         }
         let publishers = was_absent.then(|| self.void_unacknowledged());
+        // Their successors confirm what was sent to former leaders, which is then acknowledged and must not be void.
+        for node in view
+            .destinations
+            .iter()
+            .filter(|it| it.last_leader_epoch.is_none())
+        {
+            self.cluster.receipts.acknowledge(node.id, u64::MAX);
+        }
         let state = self.cluster.replication();
         state.producer.set_view(view);
         state.claimant.restart_report();
