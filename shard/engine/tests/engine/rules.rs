@@ -304,7 +304,15 @@ fn dead_letters_without_room_are_counted_and_refuse_no_publisher() {
         let level = &rule.dead_letters.as_ref().expect("it has them").level;
         level.add(0, PRESSURED_STREAM_BYTES_MAX - 1);
         install(&mut broker, &[&rule]);
-        broker.set_disk_pressure(pressure);
+        let space = store_model::DiskSpace {
+            pressure,
+            room_bytes: 0,
+        };
+        broker.input(
+            0,
+            shard_engine::Input::Store(store_model::Event::Space(space)),
+        );
+        broker.settle();
         let publisher = broker.client(Version::V5, "p");
         for _ in 0..3 {
             broker.publish(publisher, "t", "{", Qos::AtLeastOnce);
