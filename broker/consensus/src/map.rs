@@ -53,8 +53,16 @@ pub struct Parent {
     pub id: MapId,
     /// The IDs of the nodes whose copies continue under the new map.
     pub survivors: Vec<String>,
-    /// Whether the copies of other nodes hold nothing that needs to be imported.
-    pub is_lossless: bool,
+    /// Version 0.6.0 requires this field, and deletes its copies if it is set. So it is set only after a handover.
+    pub(crate) is_lossless: bool,
+}
+
+impl Parent {
+    /// Whether the map is that of a node which has left its cluster, and whose partitions the others have taken.
+    #[must_use]
+    pub const fn is_handed_over(&self) -> bool {
+        self.survivors.is_empty()
+    }
 }
 
 /// What a node sends the controller.

@@ -229,12 +229,12 @@ async fn only_one_of_two_nodes_recovers_by_itself() {
         sleep(Duration::from_secs(25)).await;
         assert_eq!(cluster.map(A).unwrap().id, before.id);
         sleep(Duration::from_secs(10)).await;
-        let parent = cluster
-            .map(A)
-            .unwrap()
-            .parent
-            .map(|it| (it.id, it.is_lossless));
-        assert_eq!(parent, (names.len() == 2).then_some((before.id, true)));
+        let after = cluster.map(A).unwrap();
+        assert!(after.map.partitions().all(|(_, it)| it.history.0 == 0));
+        // No version may take the recovery as a reason to delete its copies.
+        let is_lossless = |it| serde_json::to_value(it).unwrap()["is_lossless"] == true;
+        let parent = after.parent.map(|it| (it.id, is_lossless(it)));
+        assert_eq!(parent, (names.len() == 2).then_some((before.id, false)));
         cluster.isolate(&[]);
         cluster.settle().await;
     }

@@ -128,7 +128,7 @@ impl Consensus {
         (state.since_ms, state.restored_ms) = (state.since_ms.and(Some(founded_ms)), None);
         if let Some(map) = &mut state.partitions {
             let survivors = Vec::from_iter((!is_handed_over).then(|| settings.node.clone()));
-            map.recover(survivors, false, host.random()).is_lossless = is_handed_over;
+            map.recover(survivors, false, host.random());
             map.id.created_ms = founded_ms.max(map.id.created_ms + 1);
         }
         let group = Group {
@@ -165,19 +165,18 @@ impl Consensus {
 impl CommittedMap {
     /// Continues the map on `survivors` under a new ID, and records the old one as its parent.
     /// `is_current` means that no later version can have been committed without them.
-    fn recover(&mut self, survivors: Vec<String>, is_current: bool, random: u64) -> &mut Parent {
+    fn recover(&mut self, survivors: Vec<String>, is_current: bool, random: u64) {
         let ids = survivors
             .iter()
             .filter_map(|it| NodeId::parse(it))
             .collect();
-        let is_lossless = Arc::make_mut(&mut self.map).recover(&ids, is_current);
-        let id = self.id;
-        self.id.random = random;
-        self.parent.insert(Parent {
-            id,
+        Arc::make_mut(&mut self.map).recover(&ids, is_current);
+        self.parent = Some(Parent {
+            id: self.id,
+            is_lossless: survivors.is_empty(),
             survivors,
-            is_lossless,
-        })
+        });
+        self.id.random = random;
     }
 }
 

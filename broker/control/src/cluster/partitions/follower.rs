@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::{fs, io};
 
-use broker_consensus::{Applied, CommittedMap, Consensus, MapId};
+use broker_consensus::{Applied, CommittedMap, Consensus, MapId, Parent};
 use cluster_link::FeatureLevel;
 use shard_replication::{Command, Incarnation, Member, PartitionMap, Registration, Version};
 use shard_runtime::{ClusterCommand, StoreHandle};
@@ -135,7 +135,7 @@ impl MapFollower {
                 let source = if id == Some(MapId::UNKNOWN) && was_member(&next.map, own.member) {
                     Some(next.id)
                 } else {
-                    id.filter(|_| parent.is_none_or(|it| !it.is_lossless))
+                    id.filter(|_| !parent.is_some_and(Parent::is_handed_over))
                 };
                 return self.leave(last.as_deref(), source, nodes).await;
             }
