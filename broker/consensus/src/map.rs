@@ -1,9 +1,10 @@
 //! The partition map as a part of the group's state. It has its own version, and no history.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster_link::FeatureLevel;
+use cluster_link::{FeatureLevel, NodeId};
 use serde::{Deserialize, Serialize};
 use shard_replication::{Command, Heartbeat, MapDelta, PartitionMap, Version};
 
@@ -72,7 +73,7 @@ pub struct Report {
     pub follows: Option<MapId>,
     /// Whether it allows a group without a map to create one.
     pub may_create: bool,
-    /// The IDs of the nodes whose imports such a map must wait for.
+    /// The IDs of the nodes whose imports such a map must wait for. It has the sender's own while that has sessions to import.
     pub importing: Vec<String>,
     /// Its state.
     pub heartbeat: Heartbeat,
@@ -95,7 +96,13 @@ pub(crate) enum MapChange {
 
 impl MapChange {
     /// One entry with those of `commands` that `map` accepts; `None` if there are none.
-    pub(crate) fn batch(map: &PartitionMap, commands: Vec<Command>) -> Option<Self> {
+    ///
+    /// If a partition loses entries, the `importers` may have its sessions, so the partitions close until those are imported.
+    pub(crate) fn batch(
+        map: &PartitionMap,
+        commands: Vec<Command>,
+        importers: &BTreeSet<NodeId>,
+    ) -> Option<Self> {
         let mut scratch = None;
         for command in commands {
             let next = scratch.get_or_insert_with(|| map.clone());
@@ -106,7 +113,12 @@ impl MapChange {
                 _ = next.apply(command);
             }
         }
-        let next = scratch.filter(|it| it.version() > map.version())?;
+        let mut next = scratch.filter(|it| it.version() > map.version())?;
+        if next.partitions().any(|(_, it)| it.history > map.version()) {
+            let mut live = importers.clone();
+            live.retain(|id| next.live_node(*id).is_some());
+            next.await_imports(live);
+        }
         Some(Self::Delta(next.delta_since(map)))
     }
 

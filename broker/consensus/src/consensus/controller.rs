@@ -3,7 +3,7 @@
 //! Every voter receives the heartbeats, so a new leader knows at once which nodes have failed. Only the leader proposes.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use cluster_link::{FeatureLevel, NodeId};
@@ -89,7 +89,7 @@ pub(super) async fn run(consensus: Consensus) {
     let mut controller = Controller::new(settings.failover_timeout, previous);
     let mut balancer = Balancer::new(settings.failover_timeout);
     let (mut founders, mut previous_map) = (Founders::default(), None);
-    let mut commit = Commit::default();
+    let (mut commit, mut importers) = (Commit::default(), BTreeSet::new());
     loop {
         sleep_until(next_tick(INTERVAL)).await;
         let (now, reports) = (Instant::ZERO + start.elapsed(), shared.reports.take());
@@ -127,7 +127,7 @@ pub(super) async fn run(consensus: Consensus) {
             // A majority is enough: a node that does not support the level is refused until it is upgraded.
             upgrade
         } else if let Some(CommittedMap { id, map, .. }) = current {
-            let proposals = handle_reports(&mut controller, reports, id, now);
+            let proposals = handle_reports(&mut controller, &mut importers, reports, id, now);
             let mut commands = Vec::new();
             controller.reconcile(&map, now, &mut commands);
             if commands.is_empty() && running.is_leader() {
@@ -140,7 +140,7 @@ pub(super) async fn run(consensus: Consensus) {
             if !running.is_leader() {
                 continue;
             }
-            MapChange::batch(&map, commands).or_else(|| raise_level(&map, &running, shared))
+            MapChange::batch(&map, commands, &importers).or_else(|| raise_level(&map, &running, shared))
         } else {
             founders.update(reports, settings.failover_timeout, now);
             founders.create(&running, settings, &*shared.host)
@@ -154,9 +154,11 @@ pub(super) async fn run(consensus: Consensus) {
     }
 }
 
-/// Gives the controller the heartbeats for the map `id`, and returns the commands that came with them.
+/// Gives the controller the heartbeats for the map `id`, notes which nodes have sessions to import, and returns the commands
+/// that came with them.
 fn handle_reports(
     controller: &mut Controller,
+    importers: &mut BTreeSet<NodeId>,
     reports: Vec<Report>,
     id: MapId,
     now: Instant,
@@ -164,6 +166,12 @@ fn handle_reports(
     let mut proposals = Vec::new();
     for report in reports {
         if report.follows.is_none_or(|follows| follows == id) {
+            let node = report.heartbeat.registration.member.node;
+            if report.importing.contains(&node.to_string()) {
+                importers.insert(node);
+            } else {
+                importers.remove(&node);
+            }
             controller.handle_heartbeat(report.heartbeat, now);
             proposals.extend(report.proposals);
         }

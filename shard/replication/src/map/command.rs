@@ -64,7 +64,7 @@ pub enum Command {
     Remove(#[serde(with = "encoding::node_id")] NodeId),
     /// From an operator: like [`Self::Remove`], even if the node has the last in-sync copy of a partition.
     Abandon(#[serde(with = "encoding::node_id")] NodeId),
-    /// From a node: it has imported the sessions that it stored before the map was created.
+    /// From a node: it has imported the sessions that it had set aside.
     Imported(#[serde(with = "encoding::node_id")] NodeId),
     /// From a partition's leader: it lacks committed entries, so none of its node's copies can be trusted.
     Resign(PartitionId, Leader),

@@ -10,7 +10,7 @@ use super::{Partition, PartitionMap};
 const SKIPPED_VERSIONS: u64 = 8192;
 
 impl PartitionMap {
-    /// Keeps the partitions of a new map closed until each of `nodes` has imported its sessions or is removed.
+    /// Keeps the partitions closed until each of `nodes` has imported its sessions or is removed.
     pub fn await_imports(&mut self, nodes: impl IntoIterator<Item = NodeId>) {
         self.importing.extend(nodes);
     }

@@ -201,8 +201,12 @@ fn intact_partitions(
     member: Member,
     last_epoch: impl Fn(PartitionId) -> Epoch,
 ) -> Option<BTreeSet<u16>> {
-    let is_in_sync = map.partitions().all(|(_, it)| {
-        it.leader.is_some() && it.isr.contains(&member.node) == it.replicas.contains(&member.node)
+    let is_in_sync = map.partitions().all(|(id, it)| {
+        if it.replicas.contains(&member.node) {
+            it.leader.is_some() && it.isr.contains(&member.node)
+        } else {
+            it.leader.is_some() || last_epoch(id) == Epoch(0)
+        }
     });
     let intact = map
         .partitions()
