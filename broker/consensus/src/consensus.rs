@@ -25,7 +25,7 @@ use crate::discovery::Discovery;
 use crate::group::{Group, Status};
 use crate::network::{MemberRequest, Request, call, json};
 use crate::store::{Folder, LogStore, Record, StateMachine};
-use crate::{Host, MapSettings, Proposal, State};
+use crate::{CommittedMap, Host, MapSettings, Proposal, State};
 
 /// How long a request waits for a leader with a majority. It covers an election.
 const LEADER_TIME: Duration = Duration::from_secs(6);
@@ -270,6 +270,24 @@ impl Consensus {
         timeout(LEADER_TIME, caught_up)
             .await
             .map_err(|_| Unavailable)
+    }
+
+    /// The partition map with every change that was committed before this call; `None` without a majority or a map.
+    pub async fn current_map(&self) -> Option<CommittedMap> {
+        // This waits for groups that are merging, but not for changes of the map.
+        self.latest().await.ok()?;
+        let (host, running) = (&*self.0.host, self.running()?);
+        let (id, node) = running.leader()?;
+        if id == running.id {
+            running.confirm_leadership().await.ok()?;
+            return running.state().partitions.clone();
+        }
+        let confirm = Request::Member(id, Box::new(MemberRequest::Version));
+        let _version: u64 = call(host, &node, &confirm, ATTEMPT_TIME).await.ok()?;
+        let reply = call(host, &node, &Request::State, ATTEMPT_TIME).await;
+        let (status, state): (Status, Arc<State>) = reply.ok()?;
+        let current = state.partitions.clone();
+        current.filter(|_| status.group == Some(running.group))
     }
 
     /// Commits a proposal that was made for a state of `lineage`, and returns its version.

@@ -164,3 +164,37 @@ impl MapChange {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use shard_replication::{Incarnation, Member, Registration};
+
+    use super::*;
+
+    /// A node that loses its data when it restarts.
+    fn node(number: u8, run: u64) -> Registration {
+        let (node, incarnation) = (NodeId([number; 16]), Incarnation(run));
+        Registration {
+            member: Member { node, incarnation },
+            rack: String::new(),
+            weight: 1,
+            lost_data: run > 1,
+            min_version: Version(0),
+            shards: None,
+        }
+    }
+
+    #[test]
+    fn the_partitions_close_for_the_live_importers_once_the_last_copy_is_lost() {
+        let mut map = PartitionMap::new(1, 2, [node(1, 1), node(2, 1)]).unwrap();
+        let importers = [1, 2, 3].map(|it| NodeId([it; 16])).into();
+        for (number, awaited) in [(1, 0), (2, 2)] {
+            let commands = vec![Command::Register(node(number, 2))];
+            let Some(MapChange::Delta(delta)) = MapChange::batch(&map, commands, &importers) else {
+                panic!("the map accepts the registration");
+            };
+            map = map.with_delta(delta).unwrap();
+            assert_eq!(map.importing().count(), awaited);
+        }
+    }
+}

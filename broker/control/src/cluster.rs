@@ -123,6 +123,8 @@ pub struct ClusterStart {
     pub replication: ReplicatedMode,
     /// The file that names the partition map to which the stored partitions belong.
     pub map_id: PathBuf,
+    /// Whether its store is damaged. It then votes, but does not register in the partition map.
+    pub is_damaged: bool,
     /// Its rack or availability zone.
     pub rack: String,
     /// See [`broker_consensus::MapSettings::recover_after`].
@@ -211,9 +213,7 @@ impl Cluster {
         let member = (start.consensus, start.is_core, start.recover_after);
         let consensus = replica::start(&rpc, member, initial).await?;
         if let Some(partitions) = partitions {
-            routes = partitions
-                .imports
-                .start(&rpc, access.dispatcher.clone(), routes);
+            routes = partitions.add_routes(&rpc, access.dispatcher.clone(), routes);
             partitions.start(&nodes, &consensus, access.dynamic.gate.clone());
         }
         let (commands, command_receiver) = mpsc::channel(COMMANDS_MAX);

@@ -339,6 +339,19 @@ impl Control {
         configuration::until_joined(&self.shared, wait).await;
     }
 
+    /// Whether other nodes have read their copies of this node's partitions, and found them intact. `id_file` names the map
+    /// of those partitions.
+    ///
+    /// # Errors
+    ///
+    /// If that file can't be read or restored.
+    pub async fn has_intact_copies(&self, id_file: &std::path::Path) -> std::io::Result<bool> {
+        match self.shared.cluster.get() {
+            Some(cluster) => cluster.has_intact_copies(id_file).await,
+            None => Ok(false),
+        }
+    }
+
     /// Waits until the store or the built-in database takes no writes before a restart, and returns the cause.
     pub async fn until_disk_failed(&self) -> String {
         loop {

@@ -71,5 +71,7 @@ pub use shards::{
     BridgeBacklog, LoopMetrics, Mailboxes, MemoryBudget, Node, NotReady, Resource, ResourceUsage,
     ShardMetrics, Snapshot, TraceEvents, TraceSender,
 };
-pub use store_rocks::{CLUSTER_STATE, REPEATED_DAMAGE, damage_found_at, prepare_to_join};
+pub use store_rocks::{
+    CLUSTER_STATE, DamagedStore, REPEATED_DAMAGE, damage_found_at, prepare_to_join,
+};
 pub use sync::{locked, read_locked, write_locked};

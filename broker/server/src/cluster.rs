@@ -26,6 +26,9 @@ use crate::transports::Certificates;
 /// The folder of the configuration log, in the data directory.
 pub(crate) const CONSENSUS: &str = "consensus";
 
+/// The file in the data directory that names the map of the stored partitions.
+pub(crate) const MAP_ID: &str = "partition-map-id";
+
 /// Exists in the data directory from a node's first start until it admits clients, so that a restart does not end the wait.
 const JOINING: &str = ".joining";
 
@@ -42,6 +45,8 @@ pub(crate) struct Membership {
     ticket_keys: TicketKeyring,
     /// Whether it waits for the cluster's settings.
     is_joining: bool,
+    /// Whether it runs only to find out if other nodes can replace its damaged store.
+    pub(crate) is_damaged: bool,
     replication: ReplicatedMode,
 }
 
@@ -60,6 +65,7 @@ struct Identity {
 pub(crate) async fn prepare(
     config: &Config,
     certificates: &Certificates,
+    is_damaged: bool,
 ) -> anyhow::Result<Option<Membership>> {
     let replication = replication(config);
     let Some(keys) = keys(config)? else {
@@ -80,6 +86,7 @@ pub(crate) async fn prepare(
         certificates: certificates.cluster(),
         ticket_keys: certificates.ticket_keys(),
         replication,
+        is_damaged,
         is_joining: is_joining(config).context("`node.data_dir`")?,
     }))
 }
@@ -182,11 +189,11 @@ impl Membership {
         Secret::of_cluster(self.keys.seed)
     }
 
-    /// Closed if this node must wait for the cluster's settings.
+    /// Closed if this node must wait for the cluster's settings, or has a damaged store.
     pub(crate) fn gate(&self, config: &Config) -> JoinGate {
         if is_copying(config) {
             JoinGate::closed_until_copied()
-        } else if self.is_joining {
+        } else if self.is_joining || self.is_damaged {
             JoinGate::closed()
         } else {
             JoinGate::default()
@@ -227,10 +234,15 @@ impl Membership {
             discovery: discovery(config),
             known_peers: Path::new(&config.node.data_dir).join("nodes"),
             replication: self.replication,
-            map_id: Path::new(&config.node.data_dir).join("partition-map-id"),
+            map_id: Path::new(&config.node.data_dir).join(MAP_ID),
+            is_damaged: self.is_damaged,
             weight: config.node.weight,
             rack: config.node.rack.clone(),
-            recover_after: recover_after(config),
+            // A damaged node has nothing to continue with alone.
+            recover_after: self
+                .is_damaged
+                .then_some(Duration::MAX)
+                .or(recover_after(config)),
             max_level: match config.cluster.max_feature_level {
                 Auto::Auto => FeatureLevel::LATEST,
                 Auto::Of(level) => FeatureLevel(level),

@@ -109,6 +109,17 @@ impl Shutdown<'_> {
     }
 }
 
+/// Stops shards that have served no client, and returns the `error` that is the reason.
+pub(crate) async fn halt(
+    stop: &StopSignal,
+    ended: JoinHandle<Result<(), EndError>>,
+    error: anyhow::Error,
+) -> anyhow::Error {
+    stop.halt();
+    _ = ended.await;
+    error
+}
+
 /// Reports the shutdown, and completes the work that needs running shards.
 pub(crate) async fn prepare_shutdown(control: &Control, integration: &Integration) {
     service::stopping();

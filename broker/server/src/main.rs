@@ -14,6 +14,7 @@ mod api_keys;
 mod cluster;
 mod config_check;
 mod cores;
+mod damage;
 mod data_dir;
 mod end;
 mod file_watch;

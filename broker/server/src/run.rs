@@ -31,16 +31,16 @@ use tracing::{error, info};
 use crate::api_keys::ApiKeys;
 use crate::cluster::Membership;
 use crate::cores::Assignment;
-use crate::end::{BY_SECOND_SIGNAL, Shutdown, joined, prepare_shutdown};
+use crate::end::{BY_SECOND_SIGNAL, Shutdown, halt, joined, prepare_shutdown};
 use crate::reload::{EngineSettings, Reload};
 use crate::shards_settings::{memory_budget, shards_settings};
 use crate::signals::Signals;
 use crate::transports::transports;
 use crate::{
-    access, cluster, cores, data_dir, environment, logging, service, startup_log, telemetry,
+    access, cluster, cores, damage, data_dir, environment, logging, service, startup_log, telemetry,
 };
 
-/// Runs until a signal ends the broker. If it finds its store damaged, it starts again to rebuild that.
+/// Runs until a signal ends the broker. If it finds its store damaged, it starts again to repair that.
 ///
 /// # Errors
 ///
@@ -56,7 +56,11 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     let before = found_at();
     let outcome = run_loaded(&loaded, file, load);
     // Only new damage, because a rebuild that has failed would fail again.
-    if found_at().is_some_and(|at| Some(at) != before) && !Signals::has_arrived() {
+    let is_due = found_at().is_some_and(|at| Some(at) != before)
+        || outcome
+            .as_ref()
+            .is_err_and(anyhow::Error::is::<damage::Restart>);
+    if is_due && !Signals::has_arrived() {
         service::restart();
     }
     outcome
@@ -108,6 +112,7 @@ fn run_loaded(
     let is_json = log.format == LogFormat::Json;
     match ended {
         Ok(()) => Ok(Outcome::Done),
+        Err(error) if error.is::<damage::Restart>() => Err(error),
         Err(error) => {
             if is_json || log.file.enable {
                 let reason = format!("{error:#}");
@@ -158,7 +163,8 @@ async fn serve(
     let mut hangups = signal(SignalKind::hangup()).context("install signal handlers")?;
     let config = &loaded.config;
     let (transports, mut certificates) = transports(config, None)?;
-    let membership = cluster::prepare(config, &certificates).await?;
+    let damaged = damage::find(config)?;
+    let membership = cluster::prepare(config, &certificates, damaged.is_some()).await?;
     certificates.load_ticket_keys(&config.node.data_dir).await;
     let dynamic = open_database(config, membership.as_ref())?;
     let mut access = access::load(config, &dynamic, None)?;
@@ -170,6 +176,7 @@ async fn serve(
     let mut settings =
         shards_settings(config, cores, transports, (policy, integration.rule_set()))?;
     settings.cluster = membership.as_ref().map(|it| it.settings(config));
+    damage::replace_store(membership.as_ref(), &mut settings);
     let engine = EngineSettings::new(config, &settings.engine, settings.cores.len());
     let Some(mut shards) = start_shards(settings, config, &mut signals).await? else {
         return Ok(());
@@ -186,12 +193,7 @@ async fn serve(
     let mut ended = tokio::task::spawn_blocking(move || shards.join());
     let control = match started {
         Ok(control) => control,
-        Err(error) => {
-            stop.halt();
-            // The startup error is the one to report.
-            let _ = ended.await;
-            return Err(error);
-        }
+        Err(error) => return Err(halt(&stop, ended, error).await),
     };
     let security = (access, api_keys, certificates);
     let running = (listeners, engine, integration.clone());
@@ -203,7 +205,7 @@ async fn serve(
     integration.start(control.broker()).await;
     tokio::select! {
         never = reload.run(&control, &mut hangups, &mut reloads) => never,
-        never = service::become_ready(config, &control) => never,
+        Err(error) = damage::serve_or_resolve(config, &control, damaged) => Err(halt(&stop, ended, error).await),
         signal = signals.next() => {
             let grace = config.shutdown.grace_period.0;
             info!(code = "broker_stopping", signal, grace_s = grace.as_secs_f64(), "Skein is shutting down; a second signal stops it immediately");

@@ -89,6 +89,15 @@ async fn report_join_progress(control: &Control) -> ! {
     }
 }
 
+/// Shows a `status` in `systemctl status`, and keeps extending the start timeout.
+pub(crate) async fn report_waiting(status: &str) -> ! {
+    send(&[NotifyState::Status(status)]);
+    loop {
+        sleep(JOIN_REPORT_INTERVAL).await;
+        extend_timeout(JOIN_MARGIN);
+    }
+}
+
 /// Sends four watchdog keep-alives per timeout while all shards respond, so that a stuck shard
 /// causes a restart.
 async fn feed_watchdog(control: &Control) -> ! {

@@ -60,6 +60,10 @@ pub struct Database {
     pub(crate) writer: OnceLock<Thread>,
     /// Whether it is the store of a cluster node.
     pub(crate) is_replica: bool,
+    /// Whether the cluster was asked before this start, and could not replace it.
+    pub(crate) is_kept: bool,
+    /// Whether other nodes have all its partitions, as far as is known.
+    pub(crate) has_other_copies: AtomicBool,
     pub(crate) is_read_only: bool,
     /// Whether the store is known to be damaged, and could not be rebuilt.
     pub(crate) is_rebuild_postponed: bool,
@@ -100,6 +104,8 @@ impl Database {
             damage: OnceLock::new(),
             writer: OnceLock::new(),
             is_replica: false,
+            is_kept: false,
+            has_other_copies: AtomicBool::new(false),
             is_read_only: false,
             is_rebuild_postponed: false,
             salvaged: None,

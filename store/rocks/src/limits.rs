@@ -80,5 +80,8 @@ pub(crate) const QUARANTINE_SCAN_BYTES_MAX: usize = 1 << 20;
 /// Damaged blocks that one salvage handles. Full: the remaining ones make their tables unreadable.
 pub(crate) const DAMAGED_BLOCKS_MAX: usize = 2048;
 
-/// Rebuilds of a replica's store within 24 hours. Full: the node refuses to start.
-pub(crate) const REBUILDS_PER_DAY_MAX: usize = 3;
+/// Repairs of a replica's store within 24 hours. Full: the node refuses to start.
+pub(crate) const REFILLS_PER_DAY_MAX: usize = 3;
+
+/// Bytes that one step of a verification reads. Full: the next step continues.
+pub(crate) const VERIFY_STEP_BYTES: usize = 16 << 20;

@@ -13,9 +13,10 @@ use store_model::{
 use thiserror::Error;
 use wire_message::Seed;
 
+use crate::damaged::KEPT;
 use crate::families::layout;
 use crate::format::upgrade;
-use crate::rebuild::{rebuild, request_rebuild};
+use crate::rebuild::{is_read_error, rebuild, request_rebuild};
 use crate::salvage::{DamagedBlocks, has_extension, link, scan};
 use crate::swap::TemporaryFolder;
 use crate::view::View;
@@ -92,10 +93,10 @@ pub enum OpenError {
         /// The directory.
         folder: PathBuf,
     },
-    /// A replica's store is damaged again, after several attempts to rebuild it within a day.
+    /// A replica's store is damaged again, after several repairs within a day.
     #[error("{REPEATED_DAMAGE}; replace the disk, or delete {} to try again", reports.display())]
     RepeatedDamage {
-        /// The folder with the reports of the rebuilds.
+        /// The folder with the reports of the repairs.
         reports: PathBuf,
     },
     /// There is a column family that this format does not have.
@@ -108,7 +109,10 @@ pub enum OpenError {
 
 impl OpenError {
     /// Whether the files are at fault, and not the environment or the version of the program.
-    pub(crate) const fn is_damage(&self) -> bool {
+    pub(crate) fn is_damage(&self) -> bool {
+        if let Self::Database { reason, .. } = self {
+            return reason.contains("Corruption") || is_read_error(reason);
+        }
         matches!(
             self,
             Self::Damaged { .. } | Self::Incomplete { .. } | Self::Meta { .. }
@@ -139,7 +143,7 @@ impl Database {
         Self::open_as(folder, options, seed, false)
     }
 
-    /// Like [`Self::open`]. A replica also rebuilds a store that is too damaged to open.
+    /// Like [`Self::open`]. A replica that is too damaged to open notes that, so that its next start asks the cluster.
     pub(crate) fn open_as(
         folder: &Path,
         options: Options,
@@ -147,19 +151,21 @@ impl Database {
         is_replica: bool,
     ) -> Result<(Self, Opened), OpenError> {
         let lock = lock(folder)?;
+        let is_kept = fs::remove_file(folder.join(KEPT)).is_ok();
         salvage_log(folder)?;
-        let is_postponed = rebuild(folder, options, is_replica)?;
-        let open = || Self::open_records(folder, folder.join(RECORDS), options, seed, None);
-        let (mut database, opened) = match open() {
-            Err(error) if is_replica && error.is_damage() => {
-                let cause = error.to_string().replace(&format!("; {REPAIR}"), "");
-                request_rebuild(folder, &cause).map_err(|_| error)?;
-                rebuild(folder, options, is_replica)?;
-                open()
+        let is_postponed = rebuild(folder, options)?;
+        let opened = Self::open_records(folder, folder.join(RECORDS), options, seed, None);
+        let (mut database, opened) = opened.inspect_err(|error| {
+            if is_replica && !is_kept && error.is_damage() {
+                // The damage is the error to report.
+                _ = request_rebuild(
+                    folder,
+                    &error.to_string().replace(&format!("; {REPAIR}"), ""),
+                );
             }
-            other => other,
-        }?;
+        })?;
         (database.lock, database.is_replica) = (Some(lock), is_replica);
+        (database.is_kept, database.has_other_copies) = (is_kept, is_replica.into());
         database.is_rebuild_postponed = is_postponed;
         partitions::resolve_salvage(folder, &database)?;
         Ok((database, opened))

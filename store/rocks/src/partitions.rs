@@ -7,13 +7,16 @@ use std::path::Path;
 use store_model::{Family, Source};
 
 use crate::checkpoint::sync_folder;
+use crate::repair::has_replicated;
 use crate::view::View;
 use crate::{Database, OpenError, Store};
 
-/// The marker file of [`Database::has_lost_data`], next to the database. It is empty, except after [`mark_incomplete`].
+/// The marker file of [`Database::has_lost_data`], next to the database. It is empty, unless the partitions may lack any
+/// record, and not only the latest writes.
 const LOST: &str = "lost-data";
 
-/// The marker file of a salvage or rebuild, until the database is open and shows whether it has partitions.
+/// The marker file of a salvage or rebuild, until the database is open and shows whether it has partitions. It then
+/// becomes [`LOST`].
 const SALVAGED: &str = "salvaged";
 
 impl Database {
@@ -46,7 +49,7 @@ impl Store {
 }
 
 /// Whether the database at `records` is marked, or that can't be ruled out.
-fn is_lost(records: &Path) -> bool {
+pub(crate) fn is_lost(records: &Path) -> bool {
     records.with_file_name(LOST).try_exists().unwrap_or(true)
 }
 
@@ -59,10 +62,10 @@ pub(crate) fn mark_lost(folder: &Path) -> io::Result<()> {
     mark(folder, LOST)
 }
 
-/// Marks a store as lost whose partitions may lack any record, and not only the latest writes.
-pub(crate) fn mark_incomplete(folder: &Path) -> io::Result<()> {
-    fs::write(folder.join(LOST), "incomplete\n")?;
-    mark_lost(folder)
+/// Like [`mark_salvaged`], for a store that may lack any record.
+pub(crate) fn mark_rebuilt(folder: &Path) -> io::Result<()> {
+    fs::write(folder.join(SALVAGED), "incomplete\n")?;
+    mark_salvaged(folder)
 }
 
 pub(crate) fn is_incomplete(records: &Path) -> bool {
@@ -85,14 +88,15 @@ pub(crate) fn resolve_salvage(folder: &Path, database: &Database) -> Result<(), 
     if !salvaged.try_exists().map_err(failed)? {
         return Ok(());
     }
-    if database.has_partitions() {
-        mark_lost(folder).map_err(failed)?;
-    }
-    fs::remove_file(salvaged).map_err(failed)?;
-    sync_folder(folder).map_err(failed)
+    let resolved = if has_replicated(database) == Ok(false) || is_incomplete(database.path()) {
+        fs::remove_file(salvaged)
+    } else {
+        fs::rename(salvaged, folder.join(LOST))
+    };
+    resolved.and_then(|()| sync_folder(folder)).map_err(failed)
 }
 
-fn mark(folder: &Path, name: &str) -> io::Result<()> {
+pub(crate) fn mark(folder: &Path, name: &str) -> io::Result<()> {
     let mut options = File::options();
     let file = options.append(true).create(true).open(folder.join(name))?;
     file.sync_all()?;

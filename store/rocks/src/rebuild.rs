@@ -1,4 +1,6 @@
-//! The one reaction to a damaged table: the store fails, and the next start rebuilds it from what is readable.
+//! The reaction to a damaged table: the store fails, and the next start rebuilds it from what is readable.
+//!
+//! A cluster node first asks whether other nodes can [replace it](crate::DamagedStore).
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -8,19 +10,16 @@ use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
 use nix::sys::statvfs::statvfs;
-use rocksdb::DB;
 use store_model::{Family, Sink};
 use tracing::{error, warn};
 
 use crate::checkpoint::sync_folder;
 use crate::data_dir::{STORE, copy_file, create_private};
-use crate::families::base_options;
 use crate::incident::Incident;
-use crate::limits::{IMPORT_GROUP_BYTES, REBUILDS_PER_DAY_MAX};
+use crate::limits::IMPORT_GROUP_BYTES;
 use crate::open::{CURRENT, RECORDS, failed, stored_format};
-use crate::partitions::{mark_incomplete, mark_salvaged};
-use crate::repair::{LINKS, SCRATCH, recover, restore_meta};
-use crate::reseed::mark_imported;
+use crate::partitions::mark_rebuilt;
+use crate::repair::{LINKS, SCRATCH};
 use crate::salvage::{DamagedBlocks, has_extension, link};
 use crate::swap::{clear, swap_in};
 use crate::{Database, DiskError, OpenError, Options, RepairError};
@@ -29,7 +28,7 @@ use crate::{Database, DiskError, OpenError, Options, RepairError};
 const MARK: &str = "damaged";
 
 /// The directory in which the new database is built.
-const WORK: &str = "records.mended";
+pub(crate) const WORK: &str = "records.mended";
 
 /// When damage was last found in the store of `data_dir`; `None` unless a rebuild is due.
 #[must_use]
@@ -39,11 +38,11 @@ pub fn damage_found_at(data_dir: &Path) -> Option<SystemTime> {
 }
 
 impl Database {
-    /// If the error reports damage, fails the store and requests a rebuild. A replica also gives up a table that the
-    /// device cannot read. After a failed rebuild, only the reads that meet the damage fail.
+    /// If the error reports damage, fails the store and requests a rebuild. So does a read error of the device, if
+    /// other nodes can replace the store. After a failed rebuild, only the reads that meet the damage fail.
     pub(crate) fn note_damage(&self, text: &str) {
-        let is_unreadable = text.contains("While pread") && text.contains("Input/output error");
-        if !(text.contains("Corruption") || self.is_replica && is_unreadable) {
+        let is_replaceable = !self.is_kept && self.has_other_copies.load(Ordering::Relaxed);
+        if !(text.contains("Corruption") || is_replaceable && is_read_error(text)) {
             return;
         }
         let is_first = self.damaged_blocks.fetch_add(1, Ordering::Relaxed) == 0;
@@ -69,6 +68,23 @@ impl Database {
     }
 }
 
+/// Whether an error of `RocksDB` is the device's, and so may pass.
+pub(crate) fn is_read_error(text: &str) -> bool {
+    text.contains("While pread") && text.contains("Input/output error")
+}
+
+/// The error that has requested a rebuild, if one is due.
+pub(crate) fn damage_cause(folder: &Path) -> Option<String> {
+    let cause = fs::read(folder.join(MARK)).ok()?;
+    Some(String::from_utf8_lossy(&cause).into_owned())
+}
+
+pub(crate) fn withdraw_request(folder: &Path) -> io::Result<()> {
+    Incident::pending(&folder.join(RECORDS)).withdraw();
+    fs::remove_file(folder.join(MARK))?;
+    sync_folder(folder)
+}
+
 pub(crate) fn request_rebuild(folder: &Path, cause: &str) -> io::Result<()> {
     let mut file = File::create(folder.join(MARK))?;
     file.write_all(cause.as_bytes())?;
@@ -79,62 +95,45 @@ pub(crate) fn request_rebuild(folder: &Path, cause: &str) -> io::Result<()> {
 /// If a rebuild is requested, copies all readable records of the locked store, and atomically swaps in the copy. The
 /// damaged tables are kept. Safe to repeat after a crash.
 ///
-/// Only a replica drops a whole table or the manifest. On a standalone broker that is the operator's decision.
-/// Returns whether the rebuild is postponed: a standalone broker that can't rebuild uses its store as it is.
-pub(crate) fn rebuild(
-    folder: &Path,
-    options: Options,
-    is_replica: bool,
-) -> Result<bool, OpenError> {
-    let (mark, records, work) = (folder.join(MARK), folder.join(RECORDS), folder.join(WORK));
-    let Ok(cause) = fs::read(&mark) else {
+/// Dropping a whole table or the manifest is the operator's decision. Returns whether the rebuild is postponed: a store
+/// that can't be rebuilt is used as it is.
+pub(crate) fn rebuild(folder: &Path, options: Options) -> Result<bool, OpenError> {
+    let (records, work) = (folder.join(RECORDS), folder.join(WORK));
+    let Some(cause) = damage_cause(folder) else {
         return Ok(false);
     };
     // Check the format first, so that an unsupported store is never modified.
-    match stored_format(folder, &records) {
-        Ok(None) if !records.join(CURRENT).exists() => return Ok(false),
-        Err(error) if !(is_replica && error.is_damage()) => return Err(error),
-        _ => {}
-    }
-    if is_replica && Incident::count_of_last_day(&records) >= REBUILDS_PER_DAY_MAX {
-        let reports = Incident::folder_of(&records);
-        return Err(OpenError::RepeatedDamage { reports });
+    let is_new = stored_format(folder, &records)?.is_none() && !records.join(CURRENT).exists();
+    if is_new || is_read_error(&cause) {
+        // If the request stays, the next start withdraws it.
+        _ = clear(&work).and_then(|()| withdraw_request(folder));
+        return Ok(false);
     }
     warn!(
         code = "store_mending",
         "A table of the store is damaged; rewriting all tables"
     );
-    let cause = String::from_utf8_lossy(&cause);
     let mut report = vec![format!("the store was rebuilt after this error: {cause}")];
-    let rebuilt = replace(folder, options, is_replica, &mut report);
+    let rebuilt = replace(folder, options, &mut report);
     // Removes either the old records or a partial copy.
     let cleared = clear(&work);
     let finished = rebuilt.and_then(|incident| {
         incident.report(&report.join("; "))?;
-        Incident::pending(&records).withdraw();
-        fs::remove_file(&mark)?;
-        Ok(sync_folder(folder).and(cleared)?)
+        Ok(withdraw_request(folder).and(cleared)?)
     });
-    match finished {
-        Ok(()) => Ok(false),
-        Err(error) if !is_replica => {
-            warn!(
-                code = "store_not_mended",
-                %error,
-                "The damaged store can't be rebuilt, and is used as it is"
-            );
-            let text = format!("the store is damaged ({cause}) and can't be rebuilt: {error}");
-            // A disk that is too full for the report must not prevent the start.
-            _ = create_private(&Incident::folder_of(&records))
-                .and_then(|()| Incident::pending(&records).report(&text));
-            Ok(true)
-        }
-        Err(RepairError::Open(error)) => Err(error),
-        Err(error) => {
-            let (folder, reason) = (folder.into(), format!("rebuild after damage: {error}"));
-            Err(OpenError::Database { folder, reason })
-        }
-    }
+    let Err(error) = finished else {
+        return Ok(false);
+    };
+    warn!(
+        code = "store_not_mended",
+        %error,
+        "The damaged store can't be rebuilt, and is used as it is"
+    );
+    let text = format!("the store is damaged ({cause}) and can't be rebuilt: {error}");
+    // A disk that is too full for the report must not prevent the start.
+    _ = create_private(&Incident::folder_of(&records))
+        .and_then(|()| Incident::pending(&records).report(&text));
+    Ok(true)
 }
 
 /// Fails unless the device has room for a copy of the tables and logs.
@@ -158,40 +157,23 @@ fn check_room(records: &Path) -> io::Result<()> {
 fn replace(
     folder: &Path,
     options: Options,
-    is_replica: bool,
     report: &mut Vec<String>,
 ) -> Result<Incident, RepairError> {
     let (records, work) = (folder.join(RECORDS), folder.join(WORK));
     let (links, scratch) = (work.join(LINKS), work.join(SCRATCH));
-    // Without a manifest, obsolete logs are replayed too, so the copy does not replace any original.
-    let keeps_all = DB::list_cf(&base_options(), &records).is_err();
-    let incident = if is_replica {
-        // Created first, so that an attempt counts even if it fails or crashes.
-        let incident = Incident::create(&records)?;
-        clear(&work)?;
-        mark_incomplete(folder)?;
-        let database = recover(&records, &work, options, report)?;
-        if !restore_meta(&database)? {
-            mark_imported(&scratch)?;
-        }
-        report.push("this node copies its partitions from the other replicas".into());
-        incident
-    } else {
-        clear(&work)?;
-        check_room(&records)?;
-        let mut blocks = DamagedBlocks::default();
-        blocks.salvage(&records, &links, options)?;
-        report.extend(blocks.describe());
-        link(&records, &links, |name| has_extension(name, "log"))?;
-        copy(folder, &links, &scratch, options)?;
-        mark_salvaged(folder)?;
-        Incident::create(&records)?
-    };
+    clear(&work)?;
+    check_room(&records)?;
+    let mut blocks = DamagedBlocks::default();
+    blocks.salvage(&records, &links, options)?;
+    report.extend(blocks.describe());
+    link(&records, &links, |name| has_extension(name, "log"))?;
+    copy(folder, &links, &scratch, options)?;
+    mark_rebuilt(folder)?;
+    let incident = Incident::create(&records)?;
     for entry in fs::read_dir(&records)? {
         let name = entry?.file_name();
-        // Its link was replaced or removed.
-        let is_damaged = has_extension(name.as_ref(), "sst") && !links.join(&name).is_symlink();
-        if is_damaged || keeps_all && records.join(&name).is_file() {
+        // The link of a damaged table was replaced.
+        if has_extension(name.as_ref(), "sst") && !links.join(&name).is_symlink() {
             let (table, kept) = (records.join(&name), incident.originals().join(name));
             fs::hard_link(&table, &kept).or_else(|_| copy_file(&table, &kept))?;
         }

@@ -32,7 +32,7 @@ use crate::{
     rebuild, wal,
 };
 
-/// The folders in which [`recover`] links to the tables, and builds the new database.
+/// The folders in which a repair links to the tables, and builds the new database.
 pub(crate) const LINKS: &str = "links";
 pub(crate) const SCRATCH: &str = "scratch";
 
@@ -175,7 +175,7 @@ fn repair_store(
 
 /// A new database in `work` with all readable records. The tables are opened through symbolic links, so that the
 /// originals stay unchanged.
-pub(crate) fn recover(
+fn recover(
     records: &Path,
     work: &Path,
     options: Options,
@@ -234,7 +234,7 @@ fn is_environmental(reason: &str) -> bool {
 }
 
 /// Whether there is any log or replicated record. The tables of the logs may be lost.
-fn has_replicated(database: &Database) -> Result<bool, ReadError> {
+pub(crate) fn has_replicated(database: &Database) -> Result<bool, ReadError> {
     let start = Number::FIRST_REPLICATED.0.to_be_bytes();
     let end = Number::of_link(0).0.to_be_bytes();
     let (view, mut found) = (View::of(database), database.has_partitions());
@@ -250,8 +250,8 @@ fn has_replicated(database: &Database) -> Result<bool, ReadError> {
     Ok(found)
 }
 
-/// Rewrites metadata records that may be lost or stale. Returns whether the seed was intact.
-pub(crate) fn restore_meta(database: &Database) -> Result<bool, RepairError> {
+/// Rewrites metadata records that may be lost or stale.
+pub(crate) fn restore_meta(database: &Database) -> Result<(), RepairError> {
     let format = View::of(database).value(Family::Meta, MetaKey::Format.as_bytes())?;
     let mut group = database.group();
     match format.map(|value| check_format(&value)) {
@@ -289,8 +289,7 @@ pub(crate) fn restore_meta(database: &Database) -> Result<bool, RepairError> {
     for (key, number) in [(MetaKey::Next, highest + 1), (MetaKey::Seed, new_seed)] {
         group.put(Family::Meta, key.as_bytes(), &key.value(number));
     }
-    database.write_synced(&group)?;
-    Ok(seed.is_some())
+    Ok(database.write_synced(&group)?)
 }
 
 #[cfg(test)]

@@ -140,7 +140,8 @@ pub(super) async fn run(consensus: Consensus) {
             if !running.is_leader() {
                 continue;
             }
-            MapChange::batch(&map, commands, &importers).or_else(|| raise_level(&map, &running, shared))
+            MapChange::batch(&map, commands, &importers)
+                .or_else(|| raise_level(&map, &running, shared))
         } else {
             founders.update(reports, settings.failover_timeout, now);
             founders.create(&running, settings, &*shared.host)

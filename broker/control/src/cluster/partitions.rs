@@ -1,5 +1,6 @@
 //! Connects the shards with the partition map: heartbeats and proposals go to the controller, and new versions come back.
 
+mod copies;
 mod follower;
 
 use core::sync::atomic::Ordering;
@@ -7,6 +8,7 @@ use core::time::Duration;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
+use axum::Router;
 use broker_consensus::{Consensus, Report, next_tick};
 use shard_replication::{Command, Heartbeat};
 use shard_runtime::StoreHandle;
@@ -17,8 +19,10 @@ use self::follower::MapFollower;
 use super::first_copy::awaits_database;
 use super::imports::Imports;
 use super::nodes::Nodes;
+use super::rpc::Rpc;
 use super::{ClusterError, ClusterStart, readiness};
 use crate::access::JoinGate;
+use crate::shards::DispatcherHandle;
 
 /// The pause between two reports to the controller.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
@@ -26,7 +30,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// This node's part in session replication.
 pub(super) struct Partitions {
     follower: Arc<MapFollower>,
-    pub(super) imports: Imports,
+    imports: Imports,
     proposals: Receiver<Command>,
     store: StoreHandle,
     failover_timeout: Duration,
@@ -34,14 +38,15 @@ pub(super) struct Partitions {
 }
 
 impl Partitions {
-    /// Finds out what the store holds; `None` unless sessions are replicated.
+    /// Finds out what the store holds; `None` unless sessions are replicated, and while the store is damaged.
     pub(super) async fn open(
         start: &ClusterStart,
         proposals: Option<Receiver<Command>>,
         store: Option<StoreHandle>,
     ) -> Result<Option<Self>, ClusterError> {
         let mode = start.replication;
-        let (Some(proposals), Some(store)) = (proposals, store) else {
+        let (Some(proposals), Some(store)) = (proposals, store.filter(|_| !start.is_damaged))
+        else {
             return Ok(None);
         };
         let imports = Imports::open(start, store.clone())
@@ -57,6 +62,17 @@ impl Partitions {
             failover_timeout: mode.failover_timeout,
             waits_for_seeds: start.waits_for_seeds,
         }))
+    }
+
+    /// Starts the imports, and adds the routes that take imports and verify the store.
+    pub(super) fn add_routes(
+        &self,
+        rpc: &Arc<Rpc>,
+        dispatcher: DispatcherHandle,
+        routes: Router,
+    ) -> Router {
+        let routes = self.imports.start(rpc, dispatcher, routes);
+        copies::add_route(Arc::clone(&self.follower), self.store.clone(), routes)
     }
 
     /// Spawns the tasks, which end with the runtime.

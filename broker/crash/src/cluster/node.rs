@@ -18,8 +18,8 @@ const GOSSIP_PORT: u16 = 7946;
 /// Shorter than the time after which the audit counts a will as lost.
 const WILL_GRACE: (&str, &str) = ("SKEIN__CLUSTER__WILL_GRACE", "2s");
 
-/// The log code of a store that is rebuilt.
-const REBUILDING: &str = "store_mending";
+/// The log code of a store that is deleted to be refilled.
+const REFILLING: &str = "damaged_store_deleted";
 
 /// The errors that a node logs when it meets damage.
 const DAMAGE_ERRORS: [&str; 3] = ["disk_failed", "store_failed", "store_unreadable"];
@@ -185,7 +185,7 @@ impl Node {
     }
 
     pub(super) fn has_undetected_damage(&self) -> bool {
-        self.is_damaged && !self.log().contains(REBUILDING)
+        self.is_damaged && !self.log().contains(REFILLING)
     }
 
     /// Whether the process has exited.

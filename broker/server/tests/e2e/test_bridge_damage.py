@@ -114,7 +114,7 @@ def test_a_leader_quarantines_an_imported_entry_that_it_cannot_decode(start, tmp
 
     def crash():
         for node in nodes:
-            node.expect_log(WARNINGS)
+            node.expect_log(f"{WARNINGS}|shard_halted")
             end(node, True)
 
     bridge(nodes[0], target)

@@ -191,3 +191,24 @@ def test_space_returns_at_the_limit_of_the_budget(start, way_out):
         ok(broker, "DELETE", "/queue/s/messages" if way_out == "purge" else "/clients/s")
     until(lambda: broker.metrics()["skein_store_tables_bytes"] < 8 << 20, "the space returns", 50)
     until(lambda: publisher.publish("t/a", "x", 1, retain=True).code < 0x80, "messages are stored again")
+
+
+def test_a_node_with_a_failed_read_gives_up_no_table_of_the_last_copy(start, tmp_path, idle):
+    (node,) = form(start, tmp_path, idle, {"cluster.partitions": 12}, shards=(1,))
+    store_session(node, "device", ("q", 1))
+    node.client("p").publish("q", "kept", 1)
+    node.expect_log("damaged|shard_halted|store_unreadable")
+    # A start moves the write-ahead log into tables.
+    again(node, False)
+    assert node.terminate() == 0
+    store = node.folder / "data/store"
+    tables = [f"store/records/{it.name}" for it in store.glob("records/*.sst") if b"kept" in it.read_bytes()]
+    assert tables
+    # As after a read has failed in the running node.
+    (store / "damaged").write_text("IO error: While pread offset 0 len 53: 000009.sst: Input/output error")
+    inject(node, "pread64", "error=EIO", tables)
+    node.spawn()
+    assert node.process.wait(60) == 1
+    del node.command
+    assert collect(node.start(), "device", 1) == ["kept"]
+    assert "store_mending" not in node.log()

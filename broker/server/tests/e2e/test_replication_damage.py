@@ -1,13 +1,27 @@
 """A damaged replica is copied again from the others, and the last copy is salvaged."""
 
+import itertools
+import os
 import re
 import shutil
+from contextlib import suppress
 
 import pytest
 
 from bridges import alarms, ok
 from broker import until
-from replicated import collect, form, lose, start_all, store_session, wait_until_replicated
+from raw import Closed
+from replicated import (
+    collect,
+    connect,
+    discard,
+    form,
+    lose,
+    start_all,
+    store_session,
+    wait_until_replicated,
+    wait_until_serving,
+)
 
 pytestmark = pytest.mark.skein
 SMALL = {"cluster.partitions": 12}
@@ -61,10 +75,22 @@ def zero_sector(path, offset=0):
         file.write(bytes(512))
 
 
+def truncate(node):
+    for table in tables(node.folder / "data", "queue"):
+        os.truncate(table, table.stat().st_size // 2)
+
+
+def assert_refilled(node):
+    """The node has made neither a second store nor a copy to import."""
+    assert "damaged_store_deleted" in node.log()
+    assert "store_mending" not in node.log()
+    assert "import_started" not in node.log()
+
+
 def start_and_heal(nodes, damaged):
     for node in damaged:
         node.spawn()
-    until(lambda: all("store_mending" in it.log() for it in damaged), "the damage is found", 60, 0.2)
+    until(lambda: all("damaged_store_" in it.log() for it in damaged), "the damage is found", 60, 0.2)
     until(lambda: all(it.ready() for it in nodes), "the nodes are ready", 60, 0.2)
     until(lambda: not any(any(it.folder.glob("data/imports/*")) for it in nodes), "the copies are merged", 60, 0.2)
     wait_until_replicated(nodes)
@@ -79,7 +105,9 @@ def test_two_damaged_nodes_of_three_are_refilled(start, tmp_path, idle):
     for table in (nodes[2].folder / "data/store/records").glob("*.sst"):
         zero_sector(table)
     start_and_heal(nodes, nodes[1:])
-    assert "store_mending" not in nodes[0].log()
+    assert "block_damaged" not in nodes[0].log()
+    for node in nodes[1:]:
+        assert_refilled(node)
     assert not any((it.folder / "data/imports.damaged").exists() for it in nodes)
     lose(nodes[0])
     for device in DEVICES:
@@ -108,6 +136,109 @@ def test_the_last_copy_is_salvaged_and_its_damaged_table_is_kept(start, tmp_path
     (kept,) = node.folder.glob("data/store/records.damaged/*/*.sst")
     assert f"={DEVICES[0]}:3>".encode() in kept.read_bytes()
     assert any(node.folder.glob("data/imports.damaged/*/*/CURRENT"))
+
+
+def test_the_last_copy_takes_no_publish_until_its_sessions_are_back(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle, SMALL | {"cluster.replicas": 1})
+    # They make the import long enough to publish during it.
+    for number in range(300):
+        store_session(nodes[0], f"idle-{number}", *((f"idle/{number}/{it}", 1) for it in range(100)))
+    for device in DEVICES:
+        store_session(nodes[0], device, (device, 1))
+    for node in nodes:
+        node.expect_log(WARNINGS)
+    nodes[2].kill()
+    (nodes[2].folder / "data/store/damaged").touch()
+    nodes[2].spawn()
+    acknowledged = {device: [] for device in DEVICES}
+    numbers = itertools.count()
+
+    def publish_until_imported():
+        with suppress(Closed, TimeoutError, ConnectionError), nodes[0].client("p") as client:
+            for device in DEVICES:
+                payload = str(next(numbers))
+                if client.publish(device, payload, 1).code < 0x80:
+                    acknowledged[device].append(payload)
+        return "import_finished" in nodes[2].log()
+
+    until(publish_until_imported, "the sessions are imported", 60, 0.01)
+    wait_until_replicated(nodes)
+    nodes[0].client("p").publish_many((device, "last") for device in DEVICES)
+    for device, expected in acknowledged.items():
+        with connect(nodes[0], device) as client:
+            received = set()
+            while "last" not in received:
+                packet = client.recv(30)
+                received.add(packet.payload.decode())
+                client.acknowledge(packet)
+        assert received >= set(expected), device
+
+
+def test_a_damaged_node_of_a_pair_waits_for_the_intact_one(start, tmp_path, idle):
+    damaged, intact = nodes = form(start, tmp_path, idle, SMALL | {"cluster.recover_after": "1s"}, shards=(1, 2))
+    fill_and_kill(nodes, nodes)
+    truncate(damaged)
+    damaged.spawn()
+    until(lambda: "copies_checking" in damaged.log(), "the damage is found", 60, 0.2)
+    intact.settings["cluster.recover_after"] = "infinity"
+    intact.spawn()
+    until(lambda: all(it.ready() for it in nodes), "the nodes are ready", 60, 0.2)
+    wait_until_replicated(nodes)
+    assert_refilled(damaged)
+    for device in DEVICES:
+        assert collect(damaged, device, EACH) == payloads(device)
+
+
+def test_a_returning_node_keeps_its_copy_although_the_recovery_was_lossless(start, tmp_path, idle):
+    survivor, other = nodes = form(start, tmp_path, idle, SMALL | {"cluster.recover_after": "1s"}, shards=(1, 2))
+    fill_and_kill(nodes, nodes)
+    for device in DEVICES:
+        change(survivor, device, 3)
+    survivor.expect_log("config_recovered")
+    survivor.start()
+    assert "config_recovered" in survivor.log()
+    other.settings["cluster.recover_after"] = "infinity"
+    survivor.settings["cluster.recover_after"] = "infinity"
+    other.spawn()
+    until(lambda: all("import_finished" in it.log() for it in nodes), "the copies are merged", 60, 0.2)
+    wait_until_replicated(nodes)
+    for device in DEVICES:
+        assert sorted(collect(other, device, EACH)) == payloads(device)
+
+
+def test_the_last_copy_leaves_the_loss_of_a_table_to_the_operator(start, tmp_path, idle):
+    (node,) = nodes = form(start, tmp_path, idle, SMALL, shards=(2,))
+    fill_and_kill(nodes, nodes)
+    intact = {it: it.read_bytes() for it in tables(node.folder / "data", "queue")}
+    truncate(node)
+    node.expect_log("store_not_mended")
+    node.spawn()
+    assert node.process.wait(60) == 1
+    assert "`skein data repair` saves what is readable" in node.log()
+    for table, content in intact.items():
+        table.write_bytes(content)
+    start_and_heal(nodes, nodes)
+    for device in DEVICES:
+        assert collect(node, device, EACH) == payloads(device)
+
+
+@pytest.mark.parametrize("files", ["*.sst", "MANIFEST-*"])
+def test_a_repair_beside_intact_peers_brings_nothing_back(start, tmp_path, idle, files):
+    nodes = form(start, tmp_path, idle, SMALL)
+    node, (delivered, ended, *queued) = nodes[2], DEVICES
+    fill_and_kill(nodes, [node])
+    wait_until_serving(nodes[:2])
+    assert collect(nodes[0], delivered, EACH) == payloads(delivered)
+    discard(connect(nodes[0], ended, clean=True))
+    for file in [*node.folder.glob(f"data/store/records/{files}"), node.folder / "data/partition-map-id"]:
+        zero_sector(file)
+    start_and_heal(nodes, [node])
+    assert_refilled(node)
+    assert not connect(node, ended).resumed
+    node.client("p").publish(delivered, "last", 1)
+    assert collect(node, delivered, 1) == ["last"]
+    for device in queued:
+        assert collect(node, device, EACH) == payloads(device)
 
 
 def test_a_node_gets_its_id_its_map_and_its_bans_back(start, tmp_path, idle):

@@ -169,7 +169,7 @@ def test_the_copies_return_when_every_replica_has_lost_data(start, tmp_path, idl
     devices = fill(nodes[0])
     for node in nodes:
         node.kill()
-        node.expect_log("store_mending")
+        node.expect_log("damaged_store_kept|shard_halted|store_mending")
         # As after a compaction has found a damaged table.
         (node.folder / "data/store/damaged").touch()
     start_all(nodes)

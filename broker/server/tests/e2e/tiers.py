@@ -407,6 +407,7 @@ CHANGING_CLUSTERS = (
     "test_containers.py::test_waiting_for_an_evacuation_ends_at_the_timeout",
     "test_containers.py::test_the_nodes_of_the_compose_file_form_a_cluster",
     "test_disk.py::test_a_node_with_a_failed_fsync",
+    "test_disk.py::test_a_node_with_a_failed_read",
     "test_headroom.py::test_a_cluster_shows_its_fullest_node_and_names_a_dead_one",
     "test_inspection.py::test_inspection_spans_the_cluster_and_admits_a_dead_node",
     "test_offline_sessions.py::test_imports_reach_their_leaders_and_survive_a_lost_node",

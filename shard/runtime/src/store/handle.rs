@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use store_model::{BufferKey, Number, StoreState, VisitBuffer};
-use store_rocks::{AppendListener, Store, WriteCallback};
+use store_rocks::{AppendListener, Store, VerifyCursor, WriteCallback};
 
 use super::StoreMetrics;
 use super::metrics::metrics;
@@ -117,6 +117,26 @@ impl StoreHandle {
             .as_ref()
             .ok_or_else(|| io::Error::other(StoreCopyError::Closed))?;
         store.copy_partitions(map, data_dir)
+    }
+
+    /// See [`Store::verify`]. Blocks on disk I/O.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the store is closing or damaged.
+    pub fn verify(&self, from: &VerifyCursor) -> io::Result<Option<VerifyCursor>> {
+        let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let store = store
+            .as_ref()
+            .ok_or_else(|| io::Error::other(StoreCopyError::Closed))?;
+        store.verify(from).map_err(io::Error::other)
+    }
+
+    /// See [`Store::set_has_other_copies`].
+    pub fn set_has_other_copies(&self, has_other_copies: bool) {
+        if let Ok(Some(store)) = self.0.try_read().as_deref() {
+            store.set_has_other_copies(has_other_copies);
+        }
     }
 
     /// Whether the store is kept in memory.

@@ -18,7 +18,7 @@ pub(crate) fn append(action: &str, output: &[u8]) -> Operation {
     }))
 }
 
-fn entries(store: &Store, action: &str) -> (Vec<Number>, Vec<u8>) {
+pub(crate) fn entries(store: &Store, action: &str) -> (Vec<Number>, Vec<u8>) {
     let (mut positions, mut outputs) = (Vec::new(), Vec::new());
     let position = Number(0);
     let walked = store.walk_buffer(BufferKey { action, position }, &mut |position, entry| {

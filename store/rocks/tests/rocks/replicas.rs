@@ -1,4 +1,4 @@
-//! A replica that meets damage fails, and its next start gives up its partitions and keeps what is readable.
+//! A replica that meets damage fails, and is then emptied, or treated as a standalone store.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,12 +9,13 @@ use store_model::{
     StoreState, Subscription,
 };
 use store_rocks::{
-    Database, ImportSource, OpenError, Opened, Settings, check, damage_found_at, damage_reports,
-    repair,
+    DamagedStore, Database, ImportSource, OpenError, Opened, Settings, check, damage_found_at,
+    damage_reports, repair,
 };
 use tempfile::TempDir;
 use wire_message::Seed;
 
+use crate::buffers::{append, entries};
 use crate::damage::damage;
 use crate::operations::{enqueue, put_session};
 use crate::partitions::sources;
@@ -30,10 +31,10 @@ fn data_dir() -> TempDir {
     fs::write(data_dir.path().join("partition-map-id"), "map").expect("the disk is writable");
     let (folder, owner) = (data_dir.path().join("store"), session(3, 1));
     let (store, mut ports) = start(&folder, 1, Settings::default());
-    let entries = (100..)
+    let queued = (100..)
         .take(ENTRIES)
         .map(|number| enqueue(number, &[owner], 0));
-    let operations = std::iter::once(put_session(owner)).chain(entries);
+    let operations = std::iter::once(put_session(owner)).chain(queued);
     write(&mut ports[0], 1, replicate(1, operations.collect()));
     drop((store, ports));
     drop(open(&folder));
@@ -57,7 +58,36 @@ fn zero_sector(data_dir: &Path, family: Family, sector: usize) -> Option<Vec<u8>
     Some(bytes)
 }
 
-/// Starts as a cluster node does, and returns the messages that it has set aside.
+/// Finds the damage as a start does, and acts on the cluster's answer.
+fn resolve(data_dir: &Path, have_copies: bool) -> Result<(), store_rocks::RepairError> {
+    let found = DamagedStore::find(data_dir).expect("it is not in use");
+    found.expect("it is damaged").resolve(have_copies)
+}
+
+fn assert_emptied(data_dir: &Path) {
+    assert!(matches!(DamagedStore::find(data_dir), Ok(None)));
+    let (database, opened) = open_replica(data_dir).expect("it is new");
+    assert!(!database.has_partitions() && !database.has_lost_data() && opened.seed == Seed(5));
+    assert!(database.check().is_sound());
+    assert!(!data_dir.join("store/records.mended").exists());
+}
+
+/// The content of every table, log and manifest.
+fn files(data_dir: &Path) -> BTreeSet<Vec<u8>> {
+    let listed = fs::read_dir(data_dir.join("store/records")).expect("it is a folder");
+    let paths = listed.flatten().map(|it| it.path());
+    let is_data = |name: &str| {
+        [".sst", ".log", "MANIFEST"]
+            .iter()
+            .any(|it| name.contains(it))
+    };
+    let paths = paths.filter(|it| is_data(&it.to_string_lossy()));
+    paths
+        .map(|it| fs::read(it).expect("it can be read"))
+        .collect()
+}
+
+/// Starts as a cluster node with the last copy does, and returns the messages that it has set aside.
 fn restart(data_dir: &Path) -> Vec<ImportItem> {
     let (database, opened) = open_replica(data_dir).expect("it is rebuilt");
     assert!(database.has_lost_data() && opened.seed == Seed(5));
@@ -111,13 +141,13 @@ fn a_zeroed_sector_costs_its_block_and_the_table_is_kept() {
         report.contains("blocks: 1, of which unreadable: 1"),
         "{report}"
     );
-    let entries = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
-    let originals = entries(&kept).flat_map(|it| entries(&it.path()));
+    let list = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
+    let originals = list(&kept).flat_map(|it| list(&it.path()));
     assert!(originals.map(|it| fs::read(it.path()).ok()).eq([damaged]));
 }
 
 #[test]
-fn a_replica_starts_whichever_end_of_any_table_is_zeroed() {
+fn a_replica_is_emptied_whichever_end_of_any_table_is_zeroed() {
     for family in [Family::Meta, Family::Sessions, Family::Queue, Family::Log] {
         for is_end in [false, true] {
             let folder = data_dir();
@@ -128,14 +158,113 @@ fn a_replica_starts_whichever_end_of_any_table_is_zeroed() {
             let last = usize::try_from((size - 1) / 512).expect("it is small");
             zero_sector(folder.path(), family, usize::from(is_end) * last).expect("it exists");
             // Only a table without its footer prevents opening.
-            if !is_end {
+            if is_end {
+                open_replica(folder.path()).expect_err("a table is unreadable");
+            } else {
                 request_rebuild(folder.path());
             }
-            let saved = restart(folder.path()).len();
-            let is_queue_intact = matches!(family, Family::Log | Family::Meta);
-            assert_eq!(saved == ENTRIES, is_queue_intact, "{family:?}: {saved}");
+            resolve(folder.path(), true).expect("the disk is writable");
+            assert_emptied(folder.path());
+            assert_eq!(damage_reports(folder.path()).len(), 1);
         }
     }
+}
+
+#[test]
+fn the_last_copy_gives_up_no_table_and_no_manifest() {
+    for is_manifest in [false, true] {
+        let folder = data_dir();
+        let records = folder.path().join("store/records");
+        let current = fs::read_to_string(records.join("CURRENT")).expect("it exists");
+        let lost = if is_manifest {
+            records.join(current.trim_end())
+        } else {
+            tables(folder.path(), Family::Queue).remove(0)
+        };
+        fs::remove_file(lost).expect("it exists");
+        let before = files(folder.path());
+        open_replica(folder.path()).expect_err("a file is missing");
+        resolve(folder.path(), false).expect("the disk is writable");
+        let requested = damage_found_at(folder.path());
+        let error = open_replica(folder.path()).expect_err("a file is missing");
+        assert!(error.to_string().contains("skein data repair"), "{error}");
+        assert!(files(folder.path()) == before);
+        assert_eq!(damage_found_at(folder.path()), requested);
+        // The next start asks again.
+        resolve(folder.path(), true).expect("the disk is writable");
+        assert_emptied(folder.path());
+    }
+}
+
+#[test]
+fn a_read_error_leaves_the_last_copy_as_it_is() {
+    let folder = data_dir();
+    let cause = "IO error: While pread offset 0 len 9: 000009.sst: Input/output error";
+    fs::write(folder.path().join("store/damaged"), cause).expect("the disk is writable");
+    resolve(folder.path(), false).expect("the disk is writable");
+    let (database, _) = open_replica(folder.path()).expect("it is intact");
+    assert!(database.has_partitions() && !database.has_lost_data());
+    assert_eq!(damage_found_at(folder.path()), None);
+}
+
+#[test]
+fn a_rebuild_that_version_0_6_0_has_begun_is_completed_either_way() {
+    for have_copies in [false, true] {
+        let folder = data_dir();
+        let store = folder.path().join("store");
+        request_rebuild(folder.path());
+        fs::write(store.join("lost-data"), "incomplete\n").expect("the disk is writable");
+        for left in ["records.mended/scratch", "records.damaged/17"] {
+            fs::create_dir_all(store.join(left)).expect("the disk is writable");
+        }
+        resolve(folder.path(), have_copies).expect("the disk is writable");
+        if have_copies {
+            assert_emptied(folder.path());
+        } else {
+            assert_eq!(restart(folder.path()).len(), ENTRIES);
+        }
+    }
+}
+
+#[test]
+fn the_action_buffers_of_a_node_are_never_deleted_with_its_store() {
+    for damaged in [Family::Queue, Family::Buffers] {
+        let folder = data_dir();
+        let path = folder.path().join("store");
+        let (store, mut ports) = start(&path, 1, Settings::default());
+        write(&mut ports[0], 1, vec![append("a", b"out")]);
+        drop((store, ports));
+        drop(open(&path));
+        fs::write(&tables(folder.path(), damaged)[0], "cut").expect("the disk is writable");
+        let before = files(folder.path());
+        request_rebuild(folder.path());
+        resolve(folder.path(), true).expect("the disk is writable");
+        if damaged == Family::Buffers {
+            assert!(files(folder.path()) == before);
+        } else {
+            assert_emptied(folder.path());
+            let (store, _ports) = start(&path, 1, Settings::default());
+            assert_eq!(entries(&store, "a").1, b"out");
+        }
+    }
+}
+
+#[test]
+fn a_verification_finds_a_damaged_block_or_record() {
+    let verify = |data_dir: &Path| {
+        let opened = open_replica(data_dir).expect("nothing has read the queue");
+        let (store, _ports, _) = start_shared(opened, 1, Settings::default());
+        let mut step = Ok(Some(store_rocks::VerifyCursor::default()));
+        while let Ok(Some(cursor)) = &step {
+            step = store.verify(cursor);
+        }
+        step.is_ok()
+    };
+    let [intact, block, record] = [(); 3].map(|()| data_dir());
+    zero_sector(block.path(), Family::Queue, 10).expect("it is long enough");
+    damage(&record.path().join("store"), Family::Queue, &[]);
+    let found = [intact, block, record].map(|it| verify(it.path()));
+    assert_eq!(found, [true, false, false]);
 }
 
 #[test]
@@ -176,47 +305,23 @@ fn a_repaired_copy_is_incomplete_if_it_was_damaged() {
 #[test]
 fn a_replica_that_keeps_getting_damaged_stays_out() {
     let folder = data_dir();
-    for _ in 0..3 {
+    let refill = || {
         request_rebuild(folder.path());
-        open_replica(folder.path()).expect("it is rebuilt");
+        resolve(folder.path(), true)
+    };
+    let obstacle = folder.path().join("store/records.mended");
+    fs::write(&obstacle, "").expect("the disk is writable");
+    for _ in 0..4 {
+        refill().expect_err("a file is in the way, and failures do not count");
     }
-    request_rebuild(folder.path());
-    let requested = damage_found_at(folder.path());
-    let Err(OpenError::RepeatedDamage { reports }) = open_replica(folder.path()) else {
-        panic!("the fourth rebuild is refused");
-    };
-    assert_eq!(damage_found_at(folder.path()), requested);
-    fs::remove_dir_all(reports).expect("it exists");
-    assert_eq!(restart(folder.path()).len(), ENTRIES);
-}
-
-#[test]
-fn failed_rebuilds_count_too() {
-    let folder = data_dir();
-    request_rebuild(folder.path());
-    fs::write(folder.path().join("store/records.mended"), "").expect("the disk is writable");
-    // Attempts within one millisecond count once.
-    let mut errors =
-        (0..100).map(|_| open_replica(folder.path()).expect_err("a file is in the way"));
-    assert!(errors.any(|it| it.to_string().contains(store_rocks::REPEATED_DAMAGE)));
-}
-
-#[test]
-fn a_replica_without_a_manifest_keeps_all_its_files() {
-    let folder = data_dir();
-    let records = folder.path().join("store/records");
-    let names = |folder: &Path| {
-        let entries = fs::read_dir(folder).expect("it is a folder").flatten();
-        entries.map(|it| it.file_name()).collect::<BTreeSet<_>>()
-    };
-    let current = fs::read_to_string(records.join("CURRENT")).expect("it exists");
-    fs::remove_file(records.join(current.trim_end())).expect("it exists");
-    let before = names(&records);
-    assert_eq!(restart(folder.path()).len(), ENTRIES);
-    let (kept, _) = damage_reports(folder.path()).remove(0);
-    let mut incidents = names(&kept).into_iter().map(|it| kept.join(it));
-    let originals = incidents.find(|it| it.is_dir()).expect("it exists");
-    assert_eq!(names(&originals), before);
+    fs::remove_file(obstacle).expect("it exists");
+    for _ in 0..3 {
+        refill().expect("it is emptied");
+    }
+    let error = refill().expect_err("the fourth is refused");
+    assert!(error.to_string().contains(store_rocks::REPEATED_DAMAGE));
+    fs::remove_dir_all(folder.path().join("store/records.damaged")).expect("it exists");
+    refill().expect("it is emptied");
 }
 
 #[test]
@@ -224,8 +329,8 @@ fn unapplied_entries_around_a_damaged_one_are_kept() {
     let folder = data_dir();
     let path = folder.path().join("store");
     let (store, mut ports) = start(&path, 1, Settings::default());
-    let entries = [600, 601, 602].map(|it| entry(2, vec![enqueue(it, &[session(3, 1)], 0)]));
-    write(&mut ports[0], 1, vec![write_log(3, 1, 1, &entries)]);
+    let log = [600, 601, 602].map(|it| entry(2, vec![enqueue(it, &[session(3, 1)], 0)]));
+    write(&mut ports[0], 1, vec![write_log(3, 1, 1, &log)]);
     drop((store, ports));
     let key = LogKey {
         partition: 3,

@@ -17,6 +17,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
+use super::copies::has_other_copies;
 use crate::cluster::ClusterStart;
 use crate::cluster::imports::Imports;
 use crate::cluster::nodes::Nodes;
@@ -35,6 +36,7 @@ pub(super) struct MapFollower {
     file: PathBuf,
     partitions: Option<u16>,
     imports: Imports,
+    store: StoreHandle,
 }
 
 impl MapFollower {
@@ -44,8 +46,8 @@ impl MapFollower {
         store: StoreHandle,
         imports: Imports,
     ) -> io::Result<Self> {
-        let file = start.map_id.clone();
-        let read = move || store.has_partitions().then(|| load_id(&file)).transpose();
+        let (file, held) = (start.map_id.clone(), store.clone());
+        let read = move || held.has_partitions().then(|| load_id(&file)).transpose();
         let id = spawn_blocking(read).await??;
         let registration = Registration {
             member: Member {
@@ -64,6 +66,7 @@ impl MapFollower {
             file: start.map_id.clone(),
             partitions,
             imports,
+            store,
         })
     }
 
@@ -140,11 +143,7 @@ impl MapFollower {
                 return self.leave(last.as_deref(), source, nodes).await;
             }
             // Before any shard writes under the map.
-            let (file, content) = (
-                self.file.clone(),
-                encode_map_file(&serde_json::to_vec(&next.id)?),
-            );
-            spawn_blocking(move || write_private(&file, &content)).await??;
+            store_id(&self.file, next.id).await?;
             self.state.send_modify(|(id, _)| *id = Some(next.id));
         }
         warn_of_too_few(last.as_deref(), &next.map);
@@ -161,6 +160,8 @@ impl MapFollower {
             under_replicated = behind,
             "The partition map has changed"
         );
+        self.store
+            .set_has_other_copies(has_other_copies(map, own.member.node));
         nodes.set_map(Arc::clone(map));
         self.imports.follow(Some(next.clone()));
         Ok(())
@@ -212,7 +213,7 @@ async fn until_raised(consensus: &Consensus, level: FeatureLevel) {
 }
 
 /// The ID of the map that the stored partitions belong to. If it is unknown, they are set aside and copied again.
-fn load_id(file: &Path) -> io::Result<MapId> {
+pub(super) fn load_id(file: &Path) -> io::Result<MapId> {
     let content = match fs::read(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         read => read?,
@@ -234,8 +235,13 @@ fn load_id(file: &Path) -> io::Result<MapId> {
     Ok(id)
 }
 
+pub(super) async fn store_id(file: &Path, id: MapId) -> io::Result<()> {
+    let (file, content) = (file.to_owned(), encode_map_file(&serde_json::to_vec(&id)?));
+    spawn_blocking(move || write_private(&file, &content)).await?
+}
+
 /// Whether an earlier process of this node has served under the map, so that its stored partitions belong to it.
-fn was_member(map: &PartitionMap, own: Member) -> bool {
+pub(super) fn was_member(map: &PartitionMap, own: Member) -> bool {
     let registered = map.registration(own.node);
     registered.is_some_and(|it| it.member.incarnation < own.incarnation)
         && !map.importing().any(|it| it == own.node)
