@@ -154,7 +154,7 @@ pub struct RetainedChunk {
 /// A retained message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredRetained {
-    /// The message. In a cluster, an empty payload is a tombstone that lasts until it expires.
+    /// The message. In a cluster, an empty payload is a tombstone.
     pub message: Arc<Message>,
     /// The last-writer-wins timestamp; the time of arrival if a standalone broker wrote the record.
     pub stamp: LwwTimestamp,

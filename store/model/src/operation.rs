@@ -141,7 +141,7 @@ pub enum Operation {
         /// The dedup record.
         receipt: Receipt,
     },
-    /// Replace a topic's replicated retained message. An empty payload is a tombstone that lasts until it expires.
+    /// Replace a topic's replicated retained message. An empty payload is a tombstone.
     PutReplica {
         /// The message.
         message: Arc<Message>,

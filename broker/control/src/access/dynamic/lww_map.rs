@@ -33,13 +33,17 @@ pub(crate) use self::change_log::RemoteChanges;
 pub(crate) use self::cursor::Cursor;
 pub(crate) use self::keys::ChangeLogId;
 
-/// How long a tombstone is kept. A node that was offline for longer resurrects the deleted key.
-const TOMBSTONE_TTL: Duration = Duration::from_hours(30 * 24);
+/// The tombstones that are kept whatever their age, because a node can be away for any time: about 150 MB on disk.
+/// Full: the oldest are removed once they reach [`TOMBSTONE_AGE_MIN`], and a node that has missed them resurrects their keys.
+const TOMBSTONES_KEPT: usize = 1 << 20;
+
+/// How long every tombstone is kept.
+const TOMBSTONE_AGE_MIN: Duration = Duration::from_hours(30 * 24);
 
 /// Builds the new header from the change in the number of keys.
 pub(crate) type HeaderFn<'a> = &'a mut dyn FnMut(isize) -> Vec<u8>;
 
-/// Maximum number of expired tombstones removed per write.
+/// Maximum number of tombstones removed per write.
 const PURGE_BATCH: usize = 64;
 
 /// Keys per batch when replication metadata is created or cleared.
@@ -53,6 +57,8 @@ pub(crate) struct LwwMap {
     clock: Mutex<Clock>,
     /// Publishes the ID and last position of the change log.
     positions: watch::Sender<(ChangeLogId, u64)>,
+    /// See [`TOMBSTONES_KEPT`].
+    tombstones_kept: usize,
 }
 
 /// The replication state of a map.
@@ -64,6 +70,8 @@ struct Clock {
     position: u64,
     /// The highest timestamp seen.
     time: u64,
+    /// The number of tombstones. It is counted when the map opens.
+    tombstones: usize,
 }
 
 impl LwwMap {
@@ -82,7 +90,7 @@ impl LwwMap {
         }
         let encoded = table.find(&[CLOCK]).map_err(io::Error::other)?;
         let is_new = encoded.is_none();
-        let clock = match encoded {
+        let mut clock = match encoded {
             Some(encoded) => {
                 let invalid = || io::Error::other(format!("{} is damaged", folder.display()));
                 decode_clock(&encoded).ok_or_else(invalid)?
@@ -92,10 +100,12 @@ impl LwwMap {
                 ..Clock::default()
             },
         };
+        clock.tombstones = count_tombstones(&table)?;
         let map = Self {
             table,
             clock: Mutex::new(clock),
             positions: watch::Sender::new((clock.log, clock.position)),
+            tombstones_kept: TOMBSTONES_KEPT,
         };
         if is_new {
             map.initialize_metadata()?;
@@ -236,7 +246,7 @@ impl LwwMap {
         header: Option<HeaderFn<'_>>,
     ) -> io::Result<()> {
         let mut after = *clock;
-        self.purge_tombstones(&mut batch)?;
+        self.purge_tombstones(&mut after, &mut batch)?;
         let delta = self.stage(&mut after, changes, source, &mut batch)?;
         if let Some(header) = header {
             batch.put(Vec::new(), header(delta));
@@ -266,6 +276,7 @@ impl LwwMap {
                 delta -= isize::from(!previous.is_deleted);
                 batch.delete(log_key(previous.position));
                 if previous.is_deleted {
+                    clock.tombstones = clock.tombstones.saturating_sub(1);
                     batch.delete(tombstone_key(previous.stamp.time, &change.key));
                 }
             }
@@ -279,6 +290,7 @@ impl LwwMap {
             versions.put(version_key(&change.key), version.write());
             log.put(log_key(clock.position), [&source[..], &change.key].concat());
             if version.is_deleted {
+                clock.tombstones += 1;
                 batch.put(tombstone_key(change.time, &change.key), Vec::new());
             }
             batch.0.push((change.key.clone(), change.text.clone()));
@@ -294,16 +306,17 @@ impl LwwMap {
         self.table.change(entries).map_err(io::Error::other)
     }
 
-    /// Adds the removal of some expired tombstones to `batch`.
-    fn purge_tombstones(&self, batch: &mut Batch) -> io::Result<()> {
+    /// Adds the removal of some surplus tombstones to `batch`.
+    fn purge_tombstones(&self, clock: &mut Clock, batch: &mut Batch) -> io::Result<()> {
+        let surplus = clock.tombstones.saturating_sub(self.tombstones_kept);
         let before = wall_time()
             .0
-            .saturating_sub(TOMBSTONE_TTL.as_millis().try_into().unwrap_or(u64::MAX));
+            .saturating_sub(TOMBSTONE_AGE_MIN.as_millis().try_into().unwrap_or(u64::MAX));
         let before = LwwTimestamp::at(UnixMillis(before)).time;
         let mut expired = Vec::new();
         let mut visit = |key: &[u8], _: &[u8]| {
             let found = split_tombstone_key(key).filter(|(time, _)| *time < before);
-            let Some((_, name)) = found.filter(|_| expired.len() < PURGE_BATCH) else {
+            let Some((_, name)) = found.filter(|_| expired.len() < surplus.min(PURGE_BATCH)) else {
                 return ControlFlow::Break(());
             };
             expired.push((key.to_vec(), name.to_vec()));
@@ -312,6 +325,7 @@ impl LwwMap {
         self.table
             .walk(&[TOMBSTONE], &mut visit)
             .map_err(io::Error::other)?;
+        clock.tombstones -= expired.len();
         for (key, name) in expired {
             batch.delete(key);
             if let Some(version) = self.version(&name)? {
@@ -349,6 +363,21 @@ impl LwwMap {
     fn lock_clock(&self) -> MutexGuard<'_, Clock> {
         locked(&self.clock)
     }
+}
+
+fn count_tombstones(table: &KvTable) -> io::Result<usize> {
+    let mut count = 0;
+    let mut visit = |key: &[u8], _: &[u8]| {
+        if key.first() != Some(&TOMBSTONE) {
+            return ControlFlow::Break(());
+        }
+        count += 1;
+        ControlFlow::Continue(())
+    };
+    table
+        .walk(&[TOMBSTONE], &mut visit)
+        .map_err(io::Error::other)?;
+    Ok(count)
 }
 
 /// Removes all replication metadata, leaving the values and the header.

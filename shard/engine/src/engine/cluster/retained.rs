@@ -1,7 +1,8 @@
 //! Replication of retained messages: every node has all of them, each in the shard that owns its topic.
 //!
-//! Every write has a [`LwwTimestamp`], and the last writer wins. A removal leaves a tombstone for a while, or
-//! a node that was unreachable would bring the message back. Local writes (`writes.rs`) are pushed
+//! Every write has a [`LwwTimestamp`], and the last writer wins. A removal leaves a tombstone, or
+//! a node that was unreachable would bring the message back. Tombstones are limited by number and never expire,
+//! because a node can be away for any time. Local writes (`writes.rs`) are pushed
 //! at once (`push.rs`); what was missed is found by comparing digests (`anti_entropy.rs`); and after a
 //! start, what subscribers ask for is fetched first (`read_through.rs`).
 //!
@@ -49,10 +50,19 @@ struct Share {
 #[derive(Clone, Debug)]
 struct TopicReplica {
     stamp: LwwTimestamp,
-    /// Without a payload it is a tombstone, and expires when that is dropped.
+    /// Without a payload it is a tombstone.
     message: Arc<Message>,
     /// There is a message, but not here: it exceeds a limit of this node.
     is_refused: bool,
+}
+
+/// Orders the tombstones that are dropped at the limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// A refused message, which is also dropped at this time.
+    Refusal(Instant),
+    /// A removal with this timestamp, so that all nodes keep the same ones.
+    Removal(u64),
 }
 
 /// The replicas of the topics that a shard owns, and the state of their replication.
@@ -62,8 +72,8 @@ pub(super) struct Replicas {
     seed: Seed,
     /// By position. Of two topics with one hash only the later is known to other nodes.
     entries: BTreeMap<u64, TopicReplica>,
-    /// Positions of tombstones, by expiry.
-    tombstones: BTreeSet<(Instant, u64)>,
+    /// Positions of tombstones, in the order in which they are dropped.
+    tombstones: BTreeSet<(Rank, u64)>,
     /// One digest per owned slice, in order. Allocated on the first write.
     digests: Vec<u64>,
     /// The highest timestamp seen.
@@ -151,9 +161,12 @@ impl TopicReplica {
         self.message.payload().is_empty()
     }
 
-    /// Whether this is an expired tombstone, which must not be replicated.
-    fn is_expired_tombstone(&self, now: Instant) -> bool {
-        self.is_tombstone() && self.message.expiry().is_past(now)
+    fn rank(&self) -> Rank {
+        if self.is_refused {
+            Rank::Refusal(self.message.expiry().instant().unwrap_or_default())
+        } else {
+            Rank::Removal(self.stamp.time)
+        }
     }
 }
 
@@ -226,8 +239,7 @@ impl Replicas {
         self.latest = self.latest.max(replica.stamp.time);
         self.toggle_digest(position, replica.stamp);
         if replica.is_tombstone() {
-            let end = replica.message.expiry().instant();
-            self.tombstones.insert((end.unwrap_or_default(), position));
+            self.tombstones.insert((replica.rank(), position));
         }
         self.entries.insert(position, replica);
     }
@@ -236,8 +248,7 @@ impl Replicas {
         let replica = self.entries.remove(&position)?;
         self.toggle_digest(position, replica.stamp);
         if replica.is_tombstone() {
-            let end = replica.message.expiry().instant();
-            self.tombstones.remove(&(end.unwrap_or_default(), position));
+            self.tombstones.remove(&(replica.rank(), position));
         }
         Some(replica)
     }
@@ -254,11 +265,11 @@ impl Replicas {
         self.digests[usize::from(slice_of(position)) / shards] ^= Seed(position).hash(&bytes);
     }
 
-    /// Removes the first tombstone if it has expired or the limit is exceeded.
+    /// Removes the first tombstone if it is an expired refusal or the limit is exceeded.
     fn drop_tombstone(&mut self, now: Instant) -> Option<TopicReplica> {
-        let (end, position) = *self.tombstones.first()?;
+        let (rank, position) = *self.tombstones.first()?;
         let is_surplus = self.tombstones.len() > self.tombstones_max();
-        if end > now && !is_surplus {
+        if rank > Rank::Refusal(now) && !is_surplus {
             return None;
         }
         self.remove(position)

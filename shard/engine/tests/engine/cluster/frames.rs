@@ -347,13 +347,13 @@ fn a_late_interest_update_does_not_restore_a_forgotten_node() {
 }
 
 #[test]
-fn an_expiring_tombstone_is_not_replicated() {
+fn a_tombstone_is_kept_whatever_its_lifetime() {
     let frame = |rpc: Rpc| {
         let mut frame = Vec::new();
         Payload::Rpc(ShardId(0), Cow::Owned(rpc)).write(&mut frame);
         frame
     };
-    for (life_ms, is_known) in [(0, false), (1, true)] {
+    for life_ms in [Some(0), Some(1), None] {
         let mut node = Node::new();
         let removed = RetainedReplica {
             topic: "t".into(),
@@ -361,7 +361,7 @@ fn an_expiring_tombstone_is_not_replicated() {
             payload: Vec::new(),
             publisher: 1,
             qos: 0,
-            life_ms: Some(life_ms),
+            life_ms,
             time: 1,
             mark: 1,
         };
@@ -383,6 +383,6 @@ fn an_expiring_tombstone_is_not_replicated() {
             }
             Ok(_) | Err(_) => false,
         });
-        assert_eq!(differs, is_known, "{life_ms} ms");
+        assert!(differs, "{life_ms:?}");
     }
 }

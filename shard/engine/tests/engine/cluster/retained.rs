@@ -305,6 +305,26 @@ fn tombstones_survive_a_restart() {
 }
 
 #[test]
+fn a_node_that_returns_after_a_month_revives_nothing_and_keeps_its_only_copy() {
+    let mut nodes = Nodes::new(&[1, 1]);
+    let (one, two) = (nodes.publisher(0), nodes.publisher(1));
+    nodes.retain(0, one, "deleted", "x");
+    nodes.cut(0, 1, true);
+    nodes.retain(0, one, "deleted", "");
+    nodes.retain(1, two, "only", "x");
+    for broker in &mut nodes.brokers {
+        broker.now = broker.now + Duration::from_hours(31 * 24);
+    }
+    nodes.restart(0);
+    nodes.restart(1);
+    // Past a sweep for expired messages.
+    nodes.advance(Duration::from_secs(130));
+    nodes.cut(0, 1, false);
+    nodes.advance(Duration::from_secs(1));
+    nodes.assert_all_retain(&[("only", "x")]);
+}
+
+#[test]
 fn an_expired_message_is_gone_everywhere_and_brings_back_no_older_one() {
     let mut nodes = Nodes::new(&[1, 1, 1]);
     let publisher = nodes.publisher(0);

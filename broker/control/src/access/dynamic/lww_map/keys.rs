@@ -4,7 +4,7 @@
 //!
 //! | Key | Value |
 //! | --- | --- |
-//! | 0xFB, time 8, key | empty: indexes a tombstone for expiry |
+//! | 0xFB, time 8, key | empty: orders the tombstones by age |
 //! | 0xFC | ID of this map's log 16, its last position 8, highest timestamp seen 8 |
 //! | 0xFD, log ID 16 | read position in that log 8 |
 //! | 0xFE, key | time 8, tie-breaker 8, log position 8, deleted flag 1 |
@@ -105,6 +105,7 @@ pub(super) fn encode_clock(clock: &Clock) -> Vec<u8> {
         log,
         position,
         time,
+        ..
     } = clock;
     [&log[..], &position.to_be_bytes(), &time.to_be_bytes()].concat()
 }
@@ -118,6 +119,7 @@ pub(super) fn decode_clock(encoded: &[u8]) -> Option<Clock> {
         log,
         position,
         time,
+        tombstones: 0,
     })
 }
 

@@ -37,6 +37,15 @@ impl MapReplica {
             .expect("written");
     }
 
+    /// Like [`Self::set`], with a timestamp in 1970.
+    fn set_long_ago(&self, time: u64, key: &str, text: Option<&str>) {
+        let (map, entry) = (&self.map, (key.as_bytes(), text.map(str::as_bytes)));
+        map.put(&mut map.lock_clock(), time, [entry], &mut |_| {
+            HEADER.to_vec()
+        })
+        .expect("written");
+    }
+
     /// Returns this replica and one opened from a copy of its directory.
     fn copied(self) -> (Self, Self) {
         drop(self.map);
@@ -163,6 +172,44 @@ fn expiry_does_not_override_a_newer_write() {
     assert_eq!(two.contents(), "ban=until night");
     one.pull(&two);
     assert_eq!(one.contents(), "ban=until night");
+}
+
+#[test]
+fn a_replica_that_returns_after_years_revives_nothing_and_keeps_its_only_copy() {
+    let (present, absent) = (MapReplica::new(), MapReplica::new());
+    absent.set_long_ago(1, "deleted", Some("x"));
+    present.pull(&absent);
+    absent.set_long_ago(2, "only", Some("x"));
+    present.set_long_ago(3, "deleted", None);
+    let present = present.reopen();
+    present.set("new", Some("x"));
+    let newcomer = MapReplica::new();
+    newcomer.pull(&absent);
+    for other in [&absent, &newcomer] {
+        present.pull(other);
+        other.pull(&present);
+    }
+    for replica in [present, absent, newcomer] {
+        assert_eq!(replica.contents(), "new=x only=x");
+    }
+}
+
+#[test]
+fn only_old_tombstones_beyond_the_limit_are_removed() {
+    let replica = MapReplica::new();
+    for (time, key) in (1..).zip(["a", "b", "c", "c"]) {
+        replica.set_long_ago(time, key, None);
+    }
+    let mut replica = replica.reopen();
+    replica.set("recent", None);
+    for (kept, expected) in [(4, "a b c recent"), (2, "c recent"), (0, "recent")] {
+        replica.map.tombstones_kept = kept;
+        replica.set("live", Some("x"));
+        let changes = replica.map.changes_by_key(b"").expect("readable");
+        let deleted = changes.into_iter().filter(|it| it.text.is_none());
+        let deleted: Vec<_> = deleted.map(|it| it.key).collect();
+        assert_eq!(deleted.join(&b' '), expected.as_bytes());
+    }
 }
 
 #[test]

@@ -266,7 +266,7 @@ impl Engine {
         availability == Availability::Local
     }
 
-    /// Drops up to `budget` expired tombstones of deleted retained messages, and returns their number.
+    /// Drops up to `budget` tombstones of retained messages that are surplus or expired refusals, and returns their number.
     pub(crate) fn sweep_tombstones(&mut self, budget: usize, now: Instant) -> usize {
         self.replicate(now, |it| it.sweep_tombstones(budget))
     }

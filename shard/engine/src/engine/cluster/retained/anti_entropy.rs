@@ -133,8 +133,7 @@ impl Replicas {
                     Err(_) if replica.is_tombstone() => missing.accepts_tombstones,
                     Err(_) => missing.accepts_messages,
                 };
-                let is_included =
-                    is_wanted && !replica.is_refused && !replica.is_expired_tombstone(now);
+                let is_included = is_wanted && !replica.is_refused;
                 if visited > REPLICA_SCAN_MAX || is_included && !page.add(position, replica, now) {
                     is_complete = false;
                     break 'slices;

@@ -124,23 +124,23 @@ fn shares_overlap_if_a_slice_belongs_to_both() {
 }
 
 #[test]
-fn expired_tombstones_are_dropped() {
+fn the_oldest_tombstone_is_dropped_only_at_the_limit() {
     let mut replicas = replicas(0, 1);
+    let late = Instant::ZERO + Duration::from_hours(24 * 365);
     put(&mut replicas, "kept", b"x", 1);
-    let position = put(&mut replicas, "removed", b"", 2);
+    for time in (3..).take(replicas.tombstones_max()) {
+        put(&mut replicas, &format!("removed/{time}"), b"", time);
+    }
+    assert!(replicas.drop_tombstone(late).is_none());
     let before = replicas.digests(None, replicas.own);
-    assert!(replicas.drop_tombstone(Instant::from_secs(8)).is_none());
-    let forgotten = replicas.drop_tombstone(Instant::from_secs(9));
-    let forgotten = forgotten.map(|forgotten| forgotten.message.topic().to_owned());
-    assert_eq!(forgotten, Some(message("removed", b"").topic().to_owned()));
-    assert!(!replicas.entries.contains_key(&position) && replicas.tombstones.is_empty());
-    assert_ne!(replicas.digests(None, replicas.own), before);
-    let late = Instant::from_secs(9) + Duration::from_hours(1);
-    assert!(replicas.drop_tombstone(late).is_none(), "messages stay");
+    let position = put(&mut replicas, "oldest", b"", 2);
+    assert!(replicas.drop_tombstone(late).is_some() && replicas.drop_tombstone(late).is_none());
+    assert!(!replicas.entries.contains_key(&position));
+    assert_eq!(replicas.digests(None, replicas.own), before);
 }
 
 #[test]
-fn expired_tombstones_are_not_replicated() {
+fn a_stored_tombstone_with_an_expiry_is_replicated_after_it() {
     let mut replicas = replicas(0, 1);
     let position = put(&mut replicas, "removed", b"", 2);
     let missing = Missing {
@@ -151,8 +151,8 @@ fn expired_tombstones_are_not_replicated() {
         accepts_messages: true,
         accepts_tombstones: true,
     };
-    let told = |at| replicas.later(&missing, Instant::from_secs(at)).replicas;
-    assert_eq!((told(8).len(), told(9).len()), (1, 0));
+    let told = replicas.later(&missing, Instant::from_secs(10));
+    assert_eq!(told.replicas.len(), 1);
 }
 
 #[test]

@@ -10,10 +10,6 @@ use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, Topic
 use super::{Replicator, TopicReplica, slice_of};
 use crate::engine::subscribe::{Excess, hold_retained};
 
-/// How long a tombstone is kept. A node that was away for longer brings back what was
-/// removed meanwhile.
-const TOMBSTONE_LIFE: Duration = Duration::from_hours(24);
-
 /// When a message that exceeded a limit of this node is looked at again.
 const REFUSAL_LIFE: Duration = Duration::from_mins(10);
 
@@ -24,7 +20,7 @@ impl Replicator<'_> {
         let position = self.replicas.position_of(message.topic());
         self.replicas.unpushed.insert(position);
         let message = if message.payload().is_empty() {
-            tombstone(message.topic(), TOMBSTONE_LIFE, self.now)
+            tombstone(message.topic(), Expiry::NEVER, self.now)
         } else {
             Arc::clone(message)
         };
@@ -38,7 +34,7 @@ impl Replicator<'_> {
         let known = self.replicas.entries.get(&position);
         let known = known.filter(|known| known.message.topic() == topic);
         match known.map(|known| known.stamp) {
-            Some(stamp) => self.store(position, tombstone(topic, TOMBSTONE_LIFE, self.now), stamp),
+            Some(stamp) => self.store(position, tombstone(topic, Expiry::NEVER, self.now), stamp),
             None => self.drop_stored(topic),
         }
     }
@@ -57,18 +53,15 @@ impl Replicator<'_> {
             return;
         }
         let life = remote.life_ms.map(Duration::from_millis);
-        if remote.payload.is_empty() && life == Some(Duration::ZERO) {
-            // Storing an expired tombstone would replicate it back to its sender.
-            return;
-        }
         self.replicas.unpushed.remove(&position);
         self.counters.messages_retained_nodes += 1;
         if remote.payload.is_empty() || life == Some(Duration::ZERO) {
             self.retained.clear(topic);
-            // A message that has just expired gets a full tombstone lifetime.
-            let life = life.filter(|life| !life.is_zero());
-            let life = life.map_or(TOMBSTONE_LIFE, |life| life.min(TOMBSTONE_LIFE));
-            self.store(position, tombstone(topic, life, self.now), stamp);
+            self.store(position, tombstone(topic, Expiry::NEVER, self.now), stamp);
+            if !self.replicas.entries.contains_key(&position) {
+                // The other node remembers more removals than this one can.
+                self.replicas.anti_entropy.pause_tombstones(self.now);
+            }
             return;
         }
         let message = MessageRef {
@@ -94,14 +87,9 @@ impl Replicator<'_> {
         self.replicas.restored_until = self.replicas.restored_until.max(message.received_at());
         let position = self.replicas.position_of(message.topic());
         let is_tombstone = message.payload().is_empty();
-        if message.expiry().is_past(self.now) {
-            if is_tombstone {
-                self.drop_stored(message.topic());
-            } else {
-                let tombstone = tombstone(message.topic(), TOMBSTONE_LIFE, self.now);
-                self.store(position, tombstone, stamp);
-            }
-            return;
+        if !is_tombstone && message.expiry().is_past(self.now) {
+            let tombstone = tombstone(message.topic(), Expiry::NEVER, self.now);
+            return self.store(position, tombstone, stamp);
         }
         if !is_tombstone && self.retained.set(Arc::clone(&message)).is_err() {
             self.refuse(position, &message, stamp, Excess::Full);
@@ -111,7 +99,7 @@ impl Replicator<'_> {
             .put(position, TopicReplica::new(stamp, message));
     }
 
-    /// Drops up to `budget` expired tombstones and returns their number.
+    /// Drops up to `budget` expired refusals or surplus tombstones, and returns their number.
     pub(crate) fn sweep_tombstones(&mut self, budget: usize) -> usize {
         (0..budget).take_while(|_| self.drop_tombstone()).count()
     }
@@ -126,7 +114,6 @@ impl Replicator<'_> {
         self.replicas
             .put(position, TopicReplica::new(stamp, message));
         if self.replicas.tombstones.len() > self.replicas.tombstones_max() {
-            self.replicas.anti_entropy.pause_tombstones(self.now);
             self.drop_tombstone();
         }
     }
@@ -142,7 +129,7 @@ impl Replicator<'_> {
         }
         let replica = TopicReplica {
             stamp,
-            message: tombstone(topic, REFUSAL_LIFE, self.now),
+            message: tombstone(topic, Expiry::at(self.now + REFUSAL_LIFE), self.now),
             is_refused: true,
         };
         self.replicas.put(position, replica);
@@ -151,7 +138,7 @@ impl Replicator<'_> {
         }
     }
 
-    /// Drops a tombstone that has expired, or one of too many; false if there is none.
+    /// Drops an expired refusal, or a surplus tombstone; false if there is none.
     fn drop_tombstone(&mut self) -> bool {
         let Some(forgotten) = self.replicas.drop_tombstone(self.now) else {
             return false;
@@ -170,15 +157,14 @@ impl Replicator<'_> {
     }
 }
 
-/// A tombstone that expires after `life`.
-fn tombstone(topic: TopicRef<'_>, life: Duration, now: Instant) -> Arc<Message> {
+fn tombstone(topic: TopicRef<'_>, expiry: Expiry, now: Instant) -> Arc<Message> {
     let message = MessageRef {
         topic,
         payload: &[],
         properties: &[],
         qos: Qos::AtMostOnce,
         retain: true,
-        expiry: Expiry::at(now + life),
+        expiry,
         received_at: now,
         publisher: PublisherId::BROKER,
     };
