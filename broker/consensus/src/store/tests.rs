@@ -83,6 +83,11 @@ async fn a_log_of_format_3_yields_the_stored_partition_map() {
     replay("tests/formats/3", FeatureLevel(3)).await;
 }
 
+#[tokio::test]
+async fn a_log_of_format_4_yields_the_stored_partition_map() {
+    replay("tests/formats/4", FeatureLevel(4)).await;
+}
+
 async fn replay(folder: &str, level: FeatureLevel) {
     let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     let (mut log, machine) = Folder::new(sample).open().await.unwrap().unwrap();

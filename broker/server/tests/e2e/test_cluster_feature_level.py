@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from replicated import form
+from broker import until
+from replicated import form, start_all, status
 
 LIMIT = "cluster.max_feature_level"
 
@@ -12,15 +13,23 @@ LIMIT = "cluster.max_feature_level"
 def test_a_cluster_reports_its_level_and_takes_no_limit_below_it(start, tmp_path, idle):
     node, _ = form(start, tmp_path, idle, lambda index: {LIMIT: 3} if index == 0 else {}, shards=(1, 1))
     config = ("--config", str(node.config_file()))
-    assert "feature level: 3\n" in node.cli("cluster", "status", *config).stdout
+    assert "feature level: 3, and 4 once all nodes" in node.cli("cluster", "status", *config).stdout
     features = json.loads(node.get("/api/v5/cluster"))["features"]
-    assert ([it["max_feature_level"] for it in features["nodes"]], features["refused"]) == ([3, 3], [])
+    assert (sorted(it["max_feature_level"] for it in features["nodes"]), features["refused"]) == ([3, 4], [])
     assert all(it["version"] in idle.cli("--version").stdout for it in features["nodes"])
 
     node.expect_log(f"config_refused.*{LIMIT}")
     refusal = node.cli("config", "set", LIMIT, "2", *config)
     assert refusal.returncode == 1 and LIMIT in refusal.stderr
     assert json.loads(node.get("/api/v5/config/pending")) == []
+
+
+def test_the_level_rises_when_the_last_limit_is_removed(start, tmp_path, idle):
+    node, other = form(start, tmp_path, idle, lambda index: {LIMIT: 3} if index == 0 else {}, shards=(1, 1))
+    node.stop()
+    del node.settings[LIMIT]
+    start_all([node])
+    until(lambda: all(status(it)["features"]["level"] == 4 for it in (node, other)), "the level rises", 30)
 
 
 @pytest.mark.parametrize(("length", "is_valid"), [(210, True), (211, False)])

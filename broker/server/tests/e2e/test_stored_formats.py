@@ -139,7 +139,7 @@ def test_a_majority_raises_an_old_level_and_a_dead_node_returns_later(start, tmp
 
     nodes.append(old_cluster.start_old(start, settings[1]))
     wait_for_partitions(nodes, lambda it: not it["unavailable"], "two nodes serve all partitions", 60)
-    assert consensus_file(tmp_path / "n0", "state.json")["format"] == 3
+    assert consensus_file(tmp_path / "n0", "state.json")["format"] == 3, "the dead node holds the level back"
     assert (status(nodes[0])["partitions"]["version"] > 5000) == (version == "0.3.0")
     assert_filled(nodes[0], target, leaders_have_moved=True)
     if version != "0.3.0":
@@ -149,6 +149,9 @@ def test_a_majority_raises_an_old_level_and_a_dead_node_returns_later(start, tmp
     wait_until_settled(nodes)
     for device in DEVICES:
         assert drain(nodes[2], device, 1, **FOREVER) == ["3"]
+    for index in range(3):
+        folder = tmp_path / f"n{index}"
+        until(lambda folder=folder: consensus_file(folder, "state.json")["format"] == 4, "the level rises", 30)
     maps = [
         consensus_file(tmp_path / f"n{index}", "state.json")["content"]["state"]["partitions"] for index in range(3)
     ]
