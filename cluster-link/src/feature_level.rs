@@ -23,6 +23,9 @@ impl FeatureLevel {
     /// The lowest level at which this version serves clients: that of the previous release. A stored map is raised to it first.
     pub const OLDEST: Self = Self(3);
 
+    /// From this level on, one of two voters announces its shutdown to the other.
+    pub const STOP_NOTICE: Self = Self(4);
+
     /// The highest level that this version supports.
     pub const LATEST: Self = Self(4);
 

@@ -107,6 +107,7 @@ pub(crate) struct Shared {
     task: OnceLock<AbortHandle>,
     reports: controller::Inbox,
     exclusions: exclusions::Exclusions,
+    stop_notice: recovery::StopNotice,
 }
 
 impl fmt::Debug for Consensus {
@@ -144,6 +145,7 @@ impl Consensus {
             task: OnceLock::new(),
             reports: controller::Inbox::default(),
             exclusions: exclusions::Exclusions::default(),
+            stop_notice: recovery::StopNotice::default(),
         }));
         let Shared {
             folder,
@@ -217,6 +219,10 @@ impl Consensus {
                     .await,
             ),
             (Ok(Request::Report(report)), _) => json::<_, String>(Ok(self.receive_report(*report))),
+            (Ok(Request::Stopping(id)), _) => {
+                self.0.stop_notice.record(id);
+                json::<_, String>(Ok(()))
+            }
             (Ok(_), _) => Err("this node is not that member".to_owned()),
         };
         serde_json::to_vec(&response).unwrap_or_default()

@@ -223,6 +223,7 @@ fn requests_to_a_node_match_their_samples() {
         ("member", json!({"Member": [7, "Version"]})),
         ("report", json!({"Report": report})),
         ("adopt", json!({"Adopt": [status(), state()]})),
+        ("stopping", json!({"Stopping": 7})),
     ];
     assert_every_variant!(
         requests.map(|(name, it)| pin::<Request>(samples, name, &it)),
@@ -230,7 +231,8 @@ fn requests_to_a_node_match_their_samples() {
         Request::State,
         Request::Member(..),
         Request::Report(_),
-        Request::Adopt(_)
+        Request::Adopt(_),
+        Request::Stopping(_)
     );
 }
 

@@ -17,7 +17,7 @@ pub struct MapSettings {
     pub replicas: usize,
     /// How long a node may be silent before it is marked as failed.
     pub failover_timeout: Duration,
-    /// How long a minority waits before it recovers by itself. `None`: 30 seconds with two voters, and otherwise forever.
+    /// How long a minority waits before it recovers by itself. `None`: forever, unless the other of two voters has announced its shutdown.
     pub recover_after: Option<Duration>,
 }
 

@@ -33,6 +33,8 @@ pub(crate) enum Request {
     Report(Box<Report>),
     /// Forwarded to its leader: see [`MemberRequest::Adopt`].
     Adopt(Box<(Status, Arc<State>)>),
+    /// The voter with this Raft ID is shutting down.
+    Stopping(u64),
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -56,7 +58,7 @@ impl Request {
     /// Whether the request or its response may contain configuration values, which include secrets.
     pub(crate) fn carries_configuration(&self) -> bool {
         match self {
-            Self::Status | Self::Report(_) => false,
+            Self::Status | Self::Report(_) | Self::Stopping(_) => false,
             Self::State | Self::Adopt(_) => true,
             Self::Member(_, request) => match &**request {
                 MemberRequest::Append(request) => !request.entries.is_empty(),

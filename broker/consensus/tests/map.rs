@@ -20,7 +20,7 @@ const D: &str = "dddddddddddddddddddddddddddddddd";
 /// This node has 60 shards, and no configured number of partitions.
 const LARGE: &str = "ffffffffffffffffffffffffffffffff";
 
-/// The level of a later release.
+/// The level after that of the previous release.
 pub(crate) const NEXT: FeatureLevel = FeatureLevel(FeatureLevel::OLDEST.0 + 1);
 
 /// Nodes that are named by a node ID replicate sessions.
@@ -203,8 +203,10 @@ async fn new_and_restarted_members_have_the_same_map() {
 #[tokio::test(start_paused = true)]
 async fn a_node_does_not_recover_beside_a_refused_one() {
     let cluster = Cluster::of(&[A, B]).await;
+    cluster.upgrade(&[A, B]);
     cluster.beat(&[A, B], None).await;
     let before = cluster.map(A).unwrap().id;
+    cluster.node(B).announce_stop().await;
     cluster.isolate(&[A]);
     cluster.net().refused.insert(B.to_owned());
     sleep(Duration::from_secs(40)).await;
@@ -220,11 +222,47 @@ async fn a_node_does_not_recover_beside_a_refused_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_one_of_two_nodes_recovers_by_itself() {
+async fn neither_of_two_nodes_recovers_after_a_split() {
+    for has_restarted in [false, true] {
+        let cluster = Cluster::of(&[A, B]).await;
+        cluster.upgrade(&[A, B]);
+        cluster.beat(&[A, B], None).await;
+        let before = cluster.map(A).unwrap().id;
+        if has_restarted {
+            cluster.node(B).announce_stop().await;
+            cluster.stop(B).await;
+            cluster.start(B).await;
+            sleep(Duration::from_secs(15)).await;
+        }
+        cluster.isolate(&[A]);
+        sleep(Duration::from_mins(2)).await;
+        assert_eq!([A, B].map(|it| cluster.map(it).unwrap().id), [before; 2]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_returns_behind_a_split_leaves_the_recovery_to_the_other() {
+    let cluster = Cluster::of(&[A, B]).await;
+    cluster.upgrade(&[A, B]);
+    cluster.beat(&[A, B], None).await;
+    let before = cluster.map(A).unwrap().id;
+    cluster.node(A).announce_stop().await;
+    cluster.stop(A).await;
+    cluster.isolate(&[A]);
+    cluster.start(A).await;
+    sleep(Duration::from_mins(2)).await;
+    let has_recovered = [A, B].map(|it| cluster.map(it).unwrap().id != before);
+    assert_eq!(has_recovered, [false, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_one_of_two_nodes_recovers_by_itself_after_a_shutdown() {
     for names in [&[A, B][..], &[A, B, C]] {
         let cluster = Cluster::of(names).await;
+        cluster.upgrade(names);
         cluster.beat(names, None).await;
         let before = cluster.map(A).unwrap();
+        cluster.node(B).announce_stop().await;
         cluster.isolate(&[A]);
         sleep(Duration::from_secs(25)).await;
         assert_eq!(cluster.map(A).unwrap().id, before.id);

@@ -212,7 +212,7 @@ impl Round<'_> {
     /// Stops or kills a node whose data will be deleted, sometimes after an evacuation.
     fn stop_for_removal(&mut self, node: usize) -> Result<(), String> {
         self.until_replicated()?;
-        // Without an evacuation, the other of two nodes would wait for `cluster.recover_after`.
+        // Without an evacuation, the other of two nodes would be left without a majority.
         if self.rng.once_in(3) || self.nodes.len() == 2 {
             evacuate(&self.nodes[node])?;
         }

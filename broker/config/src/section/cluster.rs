@@ -40,8 +40,8 @@ section! {
         replicas: u8 = "3"; in "1..7",
         /// How long a node may be silent before other nodes take over its partitions. A follower that lags this long is no longer in sync.
         failover_timeout: Interval = "3s"; in "1s..10m",
-        /// How long a minority of the core nodes waits before it runs `skein cluster recover` by itself. `auto`: 30 seconds with
-        /// exactly two core nodes, and otherwise `infinity`.
+        /// How long a minority of the core nodes waits before it runs `skein cluster recover` by itself. With a finite value, both
+        /// sides of a network partition continue. `auto`: `infinity`, but 30 seconds if the other of two core nodes has announced its shutdown.
         recover_after: Auto<Limit<Interval>> = "auto",
         /// The highest feature level that this node offers. Set it to the cluster's present level before an upgrade to keep a rollback
         /// possible. `auto`: the highest that this version supports.

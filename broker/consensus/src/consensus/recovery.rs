@@ -2,25 +2,64 @@
 
 use core::time::Duration;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
-use cluster_link::NodeId;
+use cluster_link::{FeatureLevel, NodeId};
 use futures_util::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::{ATTEMPT_TIME, Consensus, LEADER_TIME, Shared};
 use crate::group::{Group, Status};
 use crate::network::{MemberRequest, Request, call};
+use crate::store::lock;
 use crate::{CommittedMap, Parent, State};
 
-/// The default of `cluster.recover_after` with two voters, of which neither is a majority.
-const TWO_VOTERS_DELAY: Duration = Duration::from_secs(30);
+/// How long one of two voters waits for the other after its shutdown, so that a restart needs no recovery.
+const RESTART_TIME: Duration = Duration::from_secs(30);
+
+/// A voter that is up this long after it announced its shutdown has restarted.
+const SHUTDOWN_TIME: Duration = Duration::from_secs(10);
 
 /// The pause between two checks for a majority.
 const INTERVAL: Duration = Duration::from_millis(500);
 
+/// The Raft ID of the voter that has announced its shutdown, and when.
+///
+/// It is not stored, so a node that restarts has none. Two running nodes thus never hold each other's, and at most one recovers.
+#[derive(Default)]
+pub(super) struct StopNotice(Mutex<Option<(u64, Instant)>>);
+
+impl StopNotice {
+    pub(super) fn record(&self, id: u64) {
+        *lock(&self.0) = Some((id, Instant::now()));
+    }
+
+    /// The voter that has stopped and not come back. `has_majority` means that it is up.
+    fn stopped(&self, has_majority: bool) -> Option<u64> {
+        let mut notice = lock(&self.0);
+        notice.take_if(|(_, at)| has_majority && at.elapsed() > SHUTDOWN_TIME);
+        notice.map(|(id, _)| id)
+    }
+}
+
 impl Consensus {
+    /// Tells the other of two voters that this node is shutting down, so that it may continue alone.
+    pub async fn announce_stop(&self) {
+        let Some(running) = self.running() else {
+            return;
+        };
+        let Shared { host, settings, .. } = &*self.0;
+        if let [one, two] = &self.overview().voters[..]
+            && [one, two].contains(&&settings.node)
+            && running.state().level() >= FeatureLevel::STOP_NOTICE
+        {
+            let other = if *one == settings.node { two } else { one };
+            // Without the notice, the other node waits for this one or for the operator.
+            _ = call::<()>(&**host, other, &Request::Stopping(running.id), ATTEMPT_TIME).await;
+        }
+    }
+
     /// Bootstraps a new group with the newest state of the reachable members, which then join it. Returns its
     /// version.
     ///
@@ -149,11 +188,18 @@ impl Consensus {
             **node == settings.node || peers.iter().any(|it| it.is_up && it.node == **node)
         };
         let up = voters.iter().filter(is_up);
-        let is_first = 2 * up.clone().count() <= voters.len() && up.min() == Some(&settings.node);
+        let has_majority = 2 * up.clone().count() > voters.len();
+        let is_first = !has_majority && up.min() == Some(&settings.node);
+        let (stopped, ids) = (
+            self.0.stop_notice.stopped(has_majority),
+            self.running()?.roster().voters,
+        );
         // An evacuated third node has no vote, but still has its replicas.
         let map = self.applied()?.state.partitions.clone()?.map;
         let is_pair = voters.len() == 2 && map.partitions().all(|(_, it)| it.replicas.len() <= 2);
-        let default = is_pair.then_some(TWO_VOTERS_DELAY);
+        // A peer that is only unreachable may still serve clients.
+        let default =
+            (is_pair && stopped.is_some_and(|it| ids.contains(&it))).then_some(RESTART_TIME);
         settings
             .map?
             .recover_after

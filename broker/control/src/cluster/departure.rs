@@ -25,6 +25,7 @@ impl Cluster {
     /// Announces this node's shutdown, so that the others take over its partitions without the failover timeout.
     pub async fn leave(&self) {
         let resigned = async {
+            self.consensus.announce_stop().await;
             if self.can_fail_over() {
                 self.nodes.set_departure(Some(Departure::Stop));
             }

@@ -10,6 +10,7 @@ use cluster_link::NodeId;
 use serde_json::json;
 
 use super::evacuation::EvacuationView;
+use super::readiness::Unready;
 
 pub use self::features::{FeaturesView, NodeFeatures};
 pub(super) use self::partitions::SummaryCache;
@@ -40,6 +41,8 @@ pub struct ClusterView {
     pub disk_bytes: u64,
     /// Whether this node has left the cluster.
     pub has_left: bool,
+    /// Why this node is not ready, if it is not.
+    pub unready: Option<Unready>,
     /// The number of TLS failures with other nodes, by reason.
     pub tls_failures: [(&'static str, u64); 5],
     /// This node's evacuation or rebalance, if one is active.
@@ -166,6 +169,10 @@ impl ClusterView {
             None => text += "partitions: waiting for the partition map\n",
         }
         text += &self.features.text();
+        if let Some(why) = self.unready {
+            let line = format!("not ready: {why}\n");
+            text += &line;
+        }
         if self.has_left {
             text += "this node has left the cluster; it rejoins when it is restarted\n";
         }

@@ -6,6 +6,7 @@ import signal
 import pytest
 
 import wire
+from bridges import ok
 from broker import HOST, free_port, until
 from replicated import PEER_WARNINGS, connect, form, lose, start_all, status, suspend, try_connect, wait_until_settled
 
@@ -48,11 +49,19 @@ def wait_for_imports(nodes):
     until(lambda: not any(any(node.folder.glob("data/imports/*")) for node in nodes), "all is imported", 40, 0.1)
 
 
-def test_one_of_two_nodes_continues_and_the_other_returns_without_repeating_anything(start, tmp_path, idle):
-    survivor, victim = nodes = form(start, tmp_path, idle, shards=(1, 2))
+@pytest.mark.parametrize("is_graceful", [False, True])
+def test_one_of_two_nodes_continues_and_the_other_returns_without_repeating_anything(
+    start, tmp_path, idle, is_graceful
+):
+    settings = {} if is_graceful else {"cluster.recover_after": "5s"}
+    survivor, victim = nodes = form(start, tmp_path, idle, settings, shards=(1, 2))
     subscribe(victim, DEVICES)
     publish(victim, b"before")
-    victim.kill()
+    survivor.expect_log("no_majority")
+    if is_graceful:
+        victim.stop()
+    else:
+        victim.kill()
     wait_for_recovery(survivor)
     publish(survivor, b"alone")
     assert survivor.client().publish("state", b"kept", 1, retain=True).code in (0, 0x10)
@@ -61,6 +70,20 @@ def test_one_of_two_nodes_continues_and_the_other_returns_without_repeating_anyt
     wait_for_imports(nodes)
     publish(victim, b"after")
     expect_exactly(victim, DEVICES, [b"after"])
+
+
+def test_one_of_two_nodes_waits_for_the_operator_if_the_other_is_unreachable(start, tmp_path, idle):
+    survivor, victim = form(start, tmp_path, idle, shards=(1, 1))
+    subscribe(victim, DEVICES)
+    publish(victim, b"before")
+    survivor.expect_log(f"no_majority|{RECOVERED}")
+    lose(victim)
+    until(lambda: "skein cluster recover" in survivor.cli("cluster", "status").stdout, "the status has the remedy", 30)
+    until(lambda: "skein cluster recover" in str(ok(survivor, "GET", "/alarms")), "the alarm has it", 30)
+    assert not survivor.ready() and not try_connect(survivor, DEVICES[0])
+    recovered = survivor.cli("cluster", "recover")
+    assert recovered.returncode == 0, recovered.stderr
+    expect_exactly(survivor, DEVICES, [b"before"])
 
 
 def test_two_sides_that_both_recovered_keep_what_either_acknowledged(start, tmp_path, idle):
@@ -103,7 +126,7 @@ def test_the_last_of_three_nodes_serves_its_copies_after_recover(start, tmp_path
 
 
 def test_why_names_a_lost_majority_and_not_the_disk(start, tmp_path, idle):
-    survivor, victim = form(start, tmp_path, idle, {"cluster.recover_after": "infinity"}, shards=(1, 1))
+    survivor, victim = form(start, tmp_path, idle, shards=(1, 1))
     subscribe(survivor, DEVICES)
     publisher = survivor.client("clean")
     survivor.expect_log("no_majority")

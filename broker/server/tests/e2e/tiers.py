@@ -234,6 +234,7 @@ VARIANTS = (
     "test_replication_recovery.py::test_a_node_with_another_partition_count_says_so_and_gets_no_replicas",
     "test_replication_recovery.py::test_a_running_node_that_joins_another_brings_its_sessions",
     "test_replication_recovery.py::test_an_empty_node_that_reaches_no_seed_serves_no_empty_sessions",
+    "test_replication_recovery.py::test_one_of_two_nodes_waits_for_the_operator_if_the_other_is_unreachable",
     "test_replication_recovery.py::test_the_last_of_three_nodes_serves_its_copies_after_recover",
     "test_replication_recovery.py::test_two_sides_that_both_recovered_keep_what_either_acknowledged",
     "test_replication_recovery.py::test_why_names_a_lost_majority_and_not_the_disk",

@@ -49,6 +49,7 @@ impl Nodes {
             kept_bytes: self.kept_bytes(),
             disk_bytes: self.disk_bytes(),
             has_left: self.has_left(),
+            unready: *self.unready.borrow(),
             tls_failures: self.own.tls.failures(),
             features: self.features(&table),
             evacuation: None,
