@@ -10,9 +10,10 @@ use std::sync::Arc;
 use regex::Regex;
 use shard_engine::{
     AutoSubscription, Closed, CommitSettings, DelayedSettings, EventSettings, FlappingSettings,
-    ListenerSettings, MqttSettings, Overlap, OverloadSettings, RetainedSettings, RewriteRule,
-    Settings, SharedSettings, Tenant, TenantSettings, Zone,
+    ListenerSettings, MqttSettings, Overlap, OverloadSettings, QueuePool, RetainedSettings,
+    RewriteRule, Settings, SharedSettings, Tenant, TenantSettings, Zone,
 };
+use shard_session::limits::UNSTORED_BYTES_MAX;
 use shard_session::{ConnectLimits, InboundLimits, Overflow, Priorities, QueueLimits};
 use shard_topics::{RetainHandling, Strategy};
 use wire_message::{Qos, TopicFilter, TopicName};
@@ -67,7 +68,7 @@ impl Config {
                 .collect(),
             mqtt: MqttSettings {
                 flapping: self.flapping_detect.settings(),
-                ..mqtt(&self.mqtt, self.retainer.enable)
+                ..mqtt(&self.mqtt, self)
             },
             zones: self
                 .zones
@@ -79,7 +80,7 @@ impl Config {
                     MqttSettings {
                         flapping: zone.flapping_detect.settings(),
                         shared_limits: is_limited.then(|| Arc::new(Tenant::new(limits))),
-                        ..mqtt(&zone.mqtt, self.retainer.enable)
+                        ..mqtt(&zone.mqtt, self)
                     }
                 })
                 .collect(),
@@ -119,6 +120,10 @@ impl Config {
                 .chosen()
                 .and_then(Limit::finite)
                 .map_or(u64::MAX, |bytes| bytes.0.div_ceil(shards.into())),
+            queue_pool: Some(Arc::new(QueuePool::new(
+                shards.into(),
+                self.store.max_waiting_bytes.chosen().is_none(),
+            ))),
             access: Arc::new(Closed),
         }
     }
@@ -211,15 +216,15 @@ impl FlappingDetectConfig {
     }
 }
 
-fn mqtt(config: &MqttConfig, retain: bool) -> MqttSettings {
+fn mqtt(config: &MqttConfig, node: &Config) -> MqttSettings {
     MqttSettings {
-        connect: connect(config, retain),
+        connect: connect(config, node.retainer.enable),
         inbound: InboundLimits {
             receive_max: config.max_receive,
             awaited_max: config.max_awaiting_rel.finite().unwrap_or(u32::MAX),
             await_timeout: config.await_rel_timeout.0,
         },
-        queue: queue(config),
+        queue: queue(config, node.store.enabled),
         keep_alive_percent: percent(config.keepalive_multiplier),
         connect_timeout: config
             .idle_timeout
@@ -274,7 +279,7 @@ fn connect(config: &MqttConfig, retain: bool) -> ConnectLimits {
     }
 }
 
-fn queue(config: &MqttConfig) -> QueueLimits {
+fn queue(config: &MqttConfig, has_disk: bool) -> QueueLimits {
     let topics = config.mqueue_priorities.0.iter();
     let topics = topics.map(|(text, priority)| {
         (
@@ -291,7 +296,11 @@ fn queue(config: &MqttConfig) -> QueueLimits {
     let bytes_max = chosen.map(|limit| limit.finite().map_or(u64::MAX, |bytes| bytes.0));
     QueueLimits {
         messages_max: config.max_mqueue_len.finite().unwrap_or(u32::MAX),
-        bytes_max: bytes_max.unwrap_or(defaults.bytes_max),
+        bytes_max: bytes_max.unwrap_or(if has_disk {
+            u64::MAX
+        } else {
+            UNSTORED_BYTES_MAX
+        }),
         memory_bytes_max: bytes_max.unwrap_or(defaults.memory_bytes_max),
         spill_bytes: defaults.spill_bytes,
         overflow: match config.mqueue_overflow.chosen() {

@@ -28,6 +28,7 @@ fn defaults_are_those_of_the_engine() {
         // The caller must install an access policy.
         access: Arc::new(Closed),
         commit: shard_engine::CommitSettings::PACED,
+        queue_pool: Some(Arc::new(shard_engine::QueuePool::new(1, true))),
         ..engine
     };
     assert_eq!(format!("{ours:?}"), format!("{engine:?}"));
@@ -237,6 +238,15 @@ fn protocol_keys_reach_the_engine() {
     assert!(!mqtt.subscribe_everywhere);
     assert_eq!(connect.response_information.as_deref(), Some("reply/"));
     assert!(!connect.retain_available);
+}
+
+#[test]
+fn only_a_queue_that_is_not_on_a_disk_has_a_default_limit_of_its_own() {
+    let limits = ["true", "false"].map(|it| {
+        let settings = config(&[("store.enabled", it)]).settings(1);
+        settings.mqtt.queue.bytes_max
+    });
+    assert_eq!(limits, [u64::MAX, 1 << 30]);
 }
 
 #[test]

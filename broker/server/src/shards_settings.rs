@@ -7,7 +7,6 @@ use std::sync::Arc;
 use broker_config::Config;
 use broker_config::value::{Auto, NodeIo};
 use broker_control::MemoryBudget;
-use nix::sys::statvfs::statvfs;
 use shard_engine::{Access, RuleSet};
 use shard_runtime::{ShardsSettings, StoreSettings, TransportSettings};
 use shard_uring::{DriverSettings, IoBackend};
@@ -30,11 +29,6 @@ pub(crate) fn shards_settings(
     let mut engine = config.settings(shards);
     engine.access = access;
     engine.rules = rules;
-    if config.store.max_waiting_bytes == Auto::Auto
-        && let Some(bytes) = disk_bytes(Path::new(&config.node.data_dir))
-    {
-        engine.waiting_bytes_max = bytes / 2 / u64::from(shards.max(1));
-    }
     Ok(ShardsSettings {
         engine: Arc::new(engine),
         listeners: config
@@ -64,16 +58,6 @@ pub(crate) fn memory_budget(config: &Config) -> Option<MemoryBudget> {
         Auto::Auto => Some(MemoryBudget::Auto),
         Auto::Of(limit) => limit.finite().map(|bytes| MemoryBudget::Bytes(bytes.0)),
     }
-}
-
-/// The size of the file system that holds `folder` or its nearest existing ancestor.
-fn disk_bytes(folder: &Path) -> Option<u64> {
-    let found = folder.ancestors().find_map(|folder| {
-        let is_here = folder.as_os_str().is_empty();
-        let folder = if is_here { Path::new(".") } else { folder };
-        statvfs(folder).ok()
-    });
-    found.map(|disk| disk.blocks() * disk.fragment_size())
 }
 
 /// The settings of the store, which lives in the data directory.

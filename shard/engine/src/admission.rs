@@ -4,6 +4,7 @@ mod connect_rate;
 mod connection_limiter;
 mod flapping;
 mod overload;
+mod queue_pool;
 mod tenant;
 mod tenant_quota;
 
@@ -20,6 +21,8 @@ pub(crate) use self::connection_limiter::{Cost, Rates};
 pub use self::flapping::FlappingSettings;
 pub use self::overload::OverloadSettings;
 pub(crate) use self::overload::{RETRY_AFTER, RETRY_S_MIN, RETRY_S_SPREAD};
+pub(crate) use self::queue_pool::PoolMember;
+pub use self::queue_pool::QueuePool;
 pub use self::tenant::{Tenant, TenantPermit, TenantSettings};
 pub use self::tenant_quota::TenantQuota;
 pub(crate) use self::tenant_quota::TenantUsage;

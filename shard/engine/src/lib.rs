@@ -31,8 +31,8 @@ pub use access::{
     RuleChanges, StoredRules, TlsSuite, TransportInfo,
 };
 pub use admission::{
-    ConnectionLimiter, DeliveryRates, FlappingSettings, OverloadSettings, Refused, Tenant,
-    TenantPermit, TenantQuota, TenantSettings,
+    ConnectionLimiter, DeliveryRates, FlappingSettings, OverloadSettings, QueuePool, Refused,
+    Tenant, TenantPermit, TenantQuota, TenantSettings,
 };
 pub use clients::Placeholders;
 #[cfg(any(test, feature = "fuzzing"))]

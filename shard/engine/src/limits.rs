@@ -265,6 +265,10 @@ pub const EVICTION_READS_MAX: usize = 8;
 /// have made room. Beyond that, their new messages are dropped too.
 pub const BORROWED_FRACTION_MAX: u64 = 8;
 
+/// If the longest queues cannot make room, shorter ones may exceed the limit for all queues by this fraction of it. Beyond that, their
+/// new messages are dropped too.
+pub const RESERVE_FRACTION_MAX: u64 = 4;
+
 /// Sessions scanned per turn for unmeasured queues. Full: continues in the next turn.
 pub const COUNT_STEPS_MAX: usize = 1024;
 

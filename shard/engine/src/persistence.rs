@@ -33,6 +33,7 @@ use self::reads::PendingReads;
 use self::recount::Recount;
 use self::shares::{Shares, TenantId};
 use self::waiters::DurableWaiters;
+use crate::admission::PoolMember;
 use crate::interface::{Output, Outputs};
 use crate::key::ConnectionKey;
 use crate::settings::{Settings, ShardInfo};
@@ -81,12 +82,14 @@ impl Persistence {
     pub(crate) fn new(info: &ShardInfo, settings: &Settings) -> Self {
         let shares = || Box::new(Shares::new(info.seed, settings.tenant_quota.clone()));
         let shares = settings.tenant_attribute.is_some().then(shares);
+        let pool = settings.queue_pool.clone();
+        let pool = pool.map(|it| PoolMember::new(it, info.shard.index()));
         let pacer = Pacer::new(settings.commit);
         Self {
             journal: Journal::new(info.shard, info.store, info.clock, pacer),
             waiters: DurableWaiters::new(info.shards),
             reads: PendingReads::new(),
-            quota: Quota::new(settings.waiting_bytes_max, shares),
+            quota: Quota::new(settings.waiting_bytes_max, shares, pool),
             deferred: Deferred::new(),
             endings: BTreeMap::new(),
             recount: Recount::default(),

@@ -13,7 +13,7 @@ use store_model::{Number, WallClock};
 use wire_message::{Placement, Seed, ShardId};
 
 use crate::access::{Access, Open};
-use crate::admission::{OverloadSettings, TenantQuota};
+use crate::admission::{OverloadSettings, QueuePool, TenantQuota};
 use crate::rules::RuleSet;
 
 pub use self::listener::{Durability, ListenerId, ListenerSettings, Zone};
@@ -58,6 +58,8 @@ pub struct Settings {
     pub commit: CommitSettings,
     /// The byte limit per shard of offline clients' queues on disk, including follower copies. Further messages are dropped.
     pub waiting_bytes_max: u64,
+    /// Lets a shard use what the others leave of that limit. Read only at the start.
+    pub queue_pool: Option<Arc<QueuePool>>,
     /// The capacity of a shard's route cache, in topics.
     pub route_cache_topics: usize,
     /// How long a client may read too slowly before it counts in
@@ -130,6 +132,7 @@ impl Default for Settings {
             store_wait_max: Duration::from_secs(10),
             commit: CommitSettings::default(),
             waiting_bytes_max: u64::MAX,
+            queue_pool: None,
             route_cache_topics: 65_536,
             congestion_threshold: Duration::from_mins(1),
             acl_sees_mountpoint: false,

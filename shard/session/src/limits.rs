@@ -7,6 +7,9 @@ pub const ALIAS_BYTES_MAX: usize = 1 << 20;
 /// took effect. Full: the new message is dropped.
 pub const OVERSHOOT_BYTES_MAX: u64 = 64 << 20;
 
+/// The default for the bytes of a queue that is not on a disk. Full: a session that slows its publishers ends, and another drops its oldest message.
+pub const UNSTORED_BYTES_MAX: u64 = 1 << 30;
+
 /// Bytes of unacknowledged messages kept for retransmission to one client. The last message may exceed this.
 /// Full: further ones wait in the queue.
 pub const WINDOW_BYTES_MAX: usize = 16 << 20;

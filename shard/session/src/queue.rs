@@ -11,7 +11,7 @@ pub use limits::{Overflow, Priorities, QueueLimits};
 use wire_message::{Instant, Qos};
 
 use crate::Delivery;
-use crate::limits::OVERSHOOT_BYTES_MAX;
+use crate::limits::{OVERSHOOT_BYTES_MAX, UNSTORED_BYTES_MAX};
 
 /// The outcome of [`Queue::push`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +120,7 @@ impl Queue {
         let mut is_refused = false;
         match limits.overflow {
             Overflow::Backpressure if needs_ack && !is_stored => {
-                bytes_max = limits.bytes_max;
+                bytes_max = limits.bytes_max.min(UNSTORED_BYTES_MAX);
                 is_refused = self.qos12_totals().1.saturating_add(bytes) > bytes_max;
             }
             Overflow::RefusePublisher if needs_ack => {

@@ -241,6 +241,8 @@ pub struct DiskSpace {
     pub pressure: DiskPressure,
     /// The unused budget, rounded down to a power of two.
     pub room_bytes: u64,
+    /// The whole budget, rounded down by less than a sixteenth, so that it seldom changes.
+    pub budget_bytes: u64,
 }
 
 impl DiskSpace {
@@ -248,6 +250,7 @@ impl DiskSpace {
     pub const UNLIMITED: Self = Self {
         pressure: DiskPressure::Normal,
         room_bytes: u64::MAX,
+        budget_bytes: u64::MAX,
     };
 }
 

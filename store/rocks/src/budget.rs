@@ -88,9 +88,11 @@ impl Budget {
         } else {
             DiskPressure::Normal
         };
+        let step = (self.bytes / 16).checked_ilog2().unwrap_or(0);
         self.space = DiskSpace {
             pressure,
             room_bytes: room.checked_ilog2().map_or(0, |bits| 1 << bits),
+            budget_bytes: self.bytes >> step << step,
         };
     }
 }
@@ -113,5 +115,15 @@ mod tests {
             assert_eq!(levels, expected);
             assert_eq!((budget.bytes, budget.space.room_bytes), (640, 64));
         }
+    }
+
+    #[test]
+    fn the_shards_get_the_budget_without_small_changes_of_the_free_space() {
+        let mut budget = Budget::new(u64::MAX);
+        let reported = [10, 1_000, 1_963, 1_924, 1_923].map(|free| {
+            budget.update(100, free, 1_000);
+            budget.space.budget_bytes
+        });
+        assert_eq!(reported, [0, 100, 1_024, 1_024, 992]);
     }
 }

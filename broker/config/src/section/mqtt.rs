@@ -51,8 +51,8 @@ section! {
         await_rel_timeout: Interval = "300s"; in "1s..30d",
         /// Maximum number of messages in one session's queue. Beyond that, `mqueue_overflow` applies.
         max_mqueue_len: Limit<u32> = "infinity"; in "1..infinity",
-        /// Maximum bytes in one session's queue. Beyond that, `mqueue_overflow` applies. `auto`: 1GB, of which 16MB may be held in memory
-        /// only, by a session that is not stored or by QoS 0 messages.
+        /// Maximum bytes in one session's queue. Beyond that, `mqueue_overflow` applies. `auto`: only `store.max_waiting_bytes` limits
+        /// a stored queue. A session that is not stored holds up to 1GB, and QoS 0 messages in memory up to 16MB.
         max_mqueue_bytes: Auto<Limit<ByteCount>> = "auto"; in "1KB..infinity",
         /// What happens to a message for a session whose queue is full. `auto`: `drop_oldest`, except that a session that is not
         /// stored pauses its publishers at 16MB and is then disconnected as a slow consumer, unless `max_mqueue_bytes` is set.

@@ -27,8 +27,7 @@ section! {
         /// Memory for the store's write buffers and read cache. More speeds up a large store.
         memory_bytes: ByteCount = "32MB"; in "8MB..64GB",
         /// Maximum bytes of all session queues on disk, including follower copies; a message that several share counts once. Beyond that, the longest queues
-        /// lose messages, so that shorter ones lose none. Each shard has an equal
-        /// part. `auto`: half of the disk, because compaction needs as much again.
+        /// lose messages, so that shorter ones lose none. `auto`: half of the disk budget, because compaction needs as much again.
         max_waiting_bytes: Auto<Limit<ByteCount>> = "auto"; in "1MB..infinity",
         /// Number of threads that read queues, streams and the sessions of a partition. `auto`: one per four shards, at most 16.
         reader_threads: Auto<u16> = "auto"; in "1..64",

@@ -16,7 +16,7 @@ pub enum Resource {
     Memory,
     /// Bytes of the store's tables, against the disk budget.
     Disk,
-    /// Bytes of the session queues on disk, against a shard's part of `store.max_waiting_bytes`.
+    /// Bytes of the session queues on disk, against `store.max_waiting_bytes`.
     Queues,
     /// Bytes of an action's buffer, against its `max_buffer_bytes`.
     Buffer,
@@ -93,16 +93,12 @@ impl ResourceUsage {
         fullest(limited.chain([Self::new(Resource::Connections, sockets, Some(max))]))
     }
 
-    /// The session queues of the fullest shard, because each has its own quota; `None` without a limit.
+    /// The session queues of all shards; `None` without a limit.
     pub(crate) fn of_queues(shards: &[Option<ShardMetrics>]) -> Option<Self> {
-        fullest(shards.iter().enumerate().filter_map(|(index, shard)| {
-            let gauges = &shard.as_ref()?.gauges;
-            let limit = gauges.waiting_limit_bytes;
-            (limit > 0).then(|| Self {
-                subject: (shards.len() > 1).then(|| format!("shard {index}")),
-                ..Self::new(Resource::Queues, gauges.waiting_bytes, Some(limit))
-            })
-        }))
+        let gauges = shards.iter().flatten().map(|it| &it.gauges);
+        let used = gauges.clone().map(|it| it.waiting_bytes).sum();
+        let limit = gauges.map(|it| it.waiting_limit_bytes).sum();
+        (limit > 0).then(|| Self::new(Resource::Queues, used, Some(limit)))
     }
 
     /// The usage of the disk budget; `None` if the disk cannot be read.

@@ -166,7 +166,9 @@ def test_a_full_store_answers_a_returning_session(small_disk, start):
 
 @pytest.mark.parametrize("way_out", ["consume", "consume in two parts", "end the session", "purge"])
 def test_space_returns_at_the_limit_of_the_budget(start, way_out):
-    broker = start({"store.max_bytes": "32MB", "store.memory_bytes": "8MB", "store.reserve_bytes": 0, "store.wait_max": WAIT_MAX})
+    # Without its limit, a session's queue can fill the budget.
+    limits = {"store.max_bytes": "32MB", "store.max_waiting_bytes": "infinity", "store.reserve_bytes": 0}
+    broker = start(limits | {"store.memory_bytes": "8MB", "store.wait_max": WAIT_MAX})
     broker.expect_log("store_budget_exhausted|store_full|store_nearly_full")
     if way_out == "purge":
         declare(broker, "queue")

@@ -62,8 +62,7 @@ def test_status_top_and_the_api_show_usage_and_limits(broker):
     assert found["connections"] == (1, node["max_fds"] - min(1024, node["max_fds"] // 3), None)
     assert MIB < found["memory"][0] < found["memory"][1] == 2048 * MIB
     assert found["disk"][1] == 512 * MIB
-    assert 5000 <= found["queues"][0] < found["queues"][1] == 32 * MIB
-    assert found["queues"][2] in ("shard 0", "shard 1")
+    assert 5000 <= found["queues"][0] < found["queues"][1] == 64 * MIB
     assert found["buffer"][0] >= 30_000 and found["buffer"][1:] == (MIB, "http:a")
     assert broker.metrics()['skein_usage_percent{resource="buffer"}'] == found["buffer"][0] * 100 // MIB
     assert broker.metrics()["mqtt_queued_messages"] == 5

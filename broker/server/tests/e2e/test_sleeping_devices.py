@@ -82,6 +82,23 @@ def test_the_longest_queue_loses_first_and_is_named(start):
     assert [len(device.message().payload) for _ in range(10)] == [20_000] * 10
 
 
+def test_one_queue_may_take_half_of_the_disk_budget_and_never_stops_others(start):
+    budget = {"store.max_bytes": "64MB", "store.memory_bytes": "8MB", "store.reserve_bytes": 0}
+    broker = start(budget | {"node.shards": 4})
+    valves = [f"valve-{number}" for number in range(8)]
+    for name in ("forgotten", *valves):
+        sleeping(broker, name, name)
+    publisher, payload = broker.client("p"), "x" * (1 << 18)
+    assert {publisher.publish("forgotten", payload, 1).code for _ in range(120)} == {0}
+    assert ok(broker, "GET", "/clients/forgotten")["mqueue_len"] == 120
+    assert {publisher.publish("forgotten", payload, 1).code for _ in range(200)} == {0}
+    assert "`forgotten`" in loss_alarm(broker)
+    assert re.search(r"queues .* of 32.0 MiB", skein(broker, "status"))
+    assert {publisher.publish(name, payload, 1).code for name in valves * 2} == {0}
+    for name in valves:
+        assert broker.client(name, wire.V311, clean=False).payloads(2) == [payload.encode()] * 2
+
+
 def test_a_broker_of_an_earlier_release_gets_14_days(start, tmp_path):
     with tarfile.open(old_cluster.SAMPLES / "0.1.0.tar.xz") as archive:
         archive.extractall(tmp_path)

@@ -2,10 +2,12 @@
 
 use shard_session::limits::OVERSHOOT_BYTES_MAX;
 use store_model::limits::SHARED_ENTRY_BYTES_MAX;
+use store_model::{DiskPressure, DiskSpace};
 use wire_message::{ClientId, Message};
 
 use super::shares::{Shares, TenantId};
-use crate::limits::BORROWED_FRACTION_MAX;
+use crate::admission::PoolMember;
+use crate::limits::{BORROWED_FRACTION_MAX, RESERVE_FRACTION_MAX};
 use crate::metrics::Discard;
 
 /// The size of a queue entry without its message.
@@ -23,9 +25,15 @@ pub(crate) const ENTRY_BYTES: u64 = SHARED_ENTRY_BYTES_MAX as u64;
 pub(crate) struct Quota {
     bytes: u64,
     sessions: u64,
-    /// The limit including follower copies.
-    configured_max: u64,
+    /// This shard's part of the node's limit, including follower copies.
+    part_with_copies: u64,
+    /// The fraction of that which is for the sessions that this node leads.
+    leader_share: (u64, u64),
+    /// The limit in force, with what other shards leave unused.
     max: u64,
+    pool: Option<PoolMember>,
+    /// The bytes admitted within `max` since the last exchange with the pool.
+    admitted: u64,
     is_full: bool,
     /// Present if tenants are isolated.
     shares: Option<Box<Shares>>,
@@ -51,12 +59,19 @@ pub(crate) struct Account<'a> {
 }
 
 impl Quota {
-    pub(super) const fn new(max: u64, shares: Option<Box<Shares>>) -> Self {
+    pub(super) const fn new(
+        max: u64,
+        shares: Option<Box<Shares>>,
+        pool: Option<PoolMember>,
+    ) -> Self {
         Self {
             bytes: 0,
             sessions: 0,
-            configured_max: max,
+            part_with_copies: max,
+            leader_share: (1, 1),
             max,
+            pool,
+            admitted: 0,
             is_full: false,
             shares,
             borrowed: 0,
@@ -65,8 +80,44 @@ impl Quota {
     }
 
     /// Limits this shard's sessions to a fraction of the quota, which leaves the rest for follower copies.
-    pub(crate) const fn set_leader_share(&mut self, (numerator, denominator): (u64, u64)) {
-        self.max = self.configured_max / denominator * numerator;
+    pub(crate) fn set_leader_share(&mut self, share: (u64, u64)) {
+        self.leader_share = share;
+        self.update_limit();
+    }
+
+    /// Derives the limit from the disk budget, unless it is configured. A lower limit evicts nothing by itself.
+    pub(crate) fn set_budget(&mut self, space: DiskSpace) {
+        let pool = self.pool.as_ref();
+        if let Some(part) = pool.and_then(|it| it.part_of(space.budget_bytes)) {
+            // An exhausted budget refuses publishers, and can be zero. What still arrives has been acknowledged.
+            let is_exhausted = space.pressure == DiskPressure::Exhausted;
+            self.part_with_copies = if is_exhausted { u64::MAX } else { part };
+            self.update_limit();
+        }
+    }
+
+    /// Exchanges the usage with the other shards, and takes over their debt if this one is above its limit.
+    /// Returns whether it uses more than its part, and so has to repeat this even while it is idle.
+    pub(crate) fn exchange(&mut self) -> bool {
+        let (admitted, part) = (core::mem::take(&mut self.admitted), self.part());
+        let Some(pool) = &mut self.pool else {
+            return false;
+        };
+        pool.exchange(self.bytes, admitted, part);
+        self.max = pool.limit(self.bytes, part);
+        let above = self.bytes.saturating_sub(self.max);
+        self.borrowed = self.borrowed.min(above);
+        self.borrowed += pool.take_debt(above - self.borrowed);
+        self.bytes > part
+    }
+
+    const fn part(&self) -> u64 {
+        self.part_with_copies / self.leader_share.1 * self.leader_share.0
+    }
+
+    fn update_limit(&mut self) {
+        let (pool, part) = (self.pool.as_ref(), self.part());
+        self.max = pool.map_or(part, |it| it.limit(self.bytes, part));
     }
 
     /// The bytes in use.
@@ -74,9 +125,9 @@ impl Quota {
         self.bytes
     }
 
-    /// The limit on them, if there is one.
+    /// This shard's part of the limit on them, if there is one.
     pub(crate) fn limit(&self) -> Option<u64> {
-        (self.configured_max < u64::MAX).then_some(self.max)
+        (self.part_with_copies < u64::MAX).then(|| self.part())
     }
 
     /// The tenant that a session is charged to.
@@ -138,6 +189,7 @@ impl Quota {
         }
         if self.admits(more) {
             self.long_bytes = None;
+            self.admitted = self.admitted.wrapping_add(more);
             return Ok(());
         }
         if !self.may_borrow(queue, more) {
@@ -174,8 +226,8 @@ impl Quota {
     /// Whether a queue may exceed the shard's limit until the longest ones have made room.
     fn may_borrow(&self, queue: QueueLength, more: u64) -> bool {
         let has_credit = if self.long_bytes == Some(0) {
-            // No queue can repay it, so the other half stays for those that refuse publishers.
-            self.above() < OVERSHOOT_BYTES_MAX / 2
+            // No queue can repay it, so half of the overshoot stays for those that refuse publishers.
+            self.above() < (OVERSHOOT_BYTES_MAX / 2).max(self.max / RESERVE_FRACTION_MAX)
         } else {
             // A message that its own queue has dropped after all has borrowed nothing.
             self.borrowed.min(self.above())
@@ -232,7 +284,7 @@ mod tests {
 
     #[test]
     fn a_full_quota_stays_full_until_a_sixteenth_is_free() {
-        let mut quota = Quota::new(1_600, None);
+        let mut quota = Quota::new(1_600, None, None);
         assert!(quota.admits(1_600) && !quota.admits(1_601));
         assert!(quota.admits(1), "what is too large for it fills nothing");
         quota.change(0, 1_550);
@@ -246,7 +298,7 @@ mod tests {
 
     #[test]
     fn without_a_bound_all_is_admitted() {
-        let mut quota = Quota::new(u64::MAX, None);
+        let mut quota = Quota::new(u64::MAX, None, None);
         quota.change(0, u64::MAX / 2);
         assert!(quota.admits(u64::MAX));
     }

@@ -506,6 +506,7 @@ impl Broker {
         let space = DiskSpace {
             pressure,
             room_bytes: 0,
+            ..DiskSpace::UNLIMITED
         };
         for shard in 0..self.engines.len() {
             self.input(shard, Input::Store(Event::Space(space)));

@@ -2,12 +2,13 @@
 
 use core::num::NonZeroU16;
 use core::time::Duration;
+use std::sync::Arc;
 
 use shard_engine::limits::EVICTION_STEPS_MAX;
-use shard_engine::{Discard, Settings, Zone};
+use shard_engine::{Discard, Input, QueuePool, Settings, Zone};
 use shard_session::Overflow;
 use store_memory::{Disk, FaultPlan};
-use store_model::{Answer, Event};
+use store_model::{Answer, DiskPressure, DiskSpace, Event};
 use wire_message::{Qos, ShardId};
 use wire_mqtt::{Connect, Version};
 
@@ -350,6 +351,76 @@ fn a_lower_limit_evicts_only_what_shorter_queues_need() {
     send_large(&mut broker, publisher, "short", 2);
     assert_eq!(received(&mut broker, "short"), 2);
     assert!((56..=58).contains(&received(&mut broker, "long")));
+}
+
+/// A broker whose limit follows the disk budget, with an offline session on each shard. Each subscribes to its name.
+fn with_budget(shards: usize, budget_bytes: u64) -> (Broker, Client, Vec<String>) {
+    let settings = Settings {
+        queue_pool: Some(Arc::new(QueuePool::new(shards, true))),
+        ..Settings::default()
+    };
+    let mut broker = Broker::stored(settings, shards, Disk::new());
+    report_budget(&mut broker, budget_bytes, DiskPressure::Normal);
+    let on = |shard| names(100).into_iter().find(|it| broker.home(it) == shard);
+    let sessions: Vec<String> = (0..shards).filter_map(on).collect();
+    for name in &sessions {
+        broker.offline_subscriber(name, name, Qos::AtLeastOnce);
+    }
+    let publisher = broker.client(Version::V5, "p");
+    (broker, publisher, sessions)
+}
+
+fn report_budget(broker: &mut Broker, budget_bytes: u64, pressure: DiskPressure) {
+    let space = DiskSpace {
+        pressure,
+        budget_bytes,
+        ..DiskSpace::UNLIMITED
+    };
+    for shard in 0..broker.engines.len() {
+        broker.input(shard, Input::Store(Event::Space(space)));
+    }
+    broker.settle();
+}
+
+#[test]
+fn one_queue_may_use_half_of_the_budget_and_makes_room_for_those_of_other_shards() {
+    let (mut broker, publisher, sessions) = with_budget(4, 200_000);
+    send_large(&mut broker, publisher, &sessions[0], 80);
+    assert_eq!(broker.quota_drops(), 0);
+    send_large(&mut broker, publisher, &sessions[0], 30);
+    // The first is more than a shard's part.
+    for (name, count) in sessions[1..].iter().zip([30, 5, 5]) {
+        send_large(&mut broker, publisher, name, count);
+    }
+    assert!(broker.waiting_bytes() <= 100_000);
+    let counts = [0, 1, 2, 3].map(|it| received(&mut broker, &sessions[it]));
+    assert!(counts[0] >= 40 && counts[1..] == [30, 5, 5], "{counts:?}");
+}
+
+#[test]
+fn a_smaller_budget_evicts_nothing_and_a_larger_one_makes_room() {
+    let (mut broker, publisher, sessions) = with_budget(2, 200_000);
+    send_large(&mut broker, publisher, &sessions[0], 60);
+    report_budget(&mut broker, 20_000, DiskPressure::Normal);
+    broker.advance(Duration::from_secs(1));
+    assert_eq!(broker.quota_drops(), 0);
+    send_large(&mut broker, publisher, &sessions[0], 1);
+    assert_eq!(broker.quota_drops(), 1);
+    report_budget(&mut broker, 400_000, DiskPressure::Normal);
+    send_large(&mut broker, publisher, &sessions[0], 60);
+    assert_eq!(received(&mut broker, &sessions[0]), 120);
+}
+
+#[test]
+fn an_exhausted_budget_drops_no_message_that_was_acknowledged_before() {
+    let (mut broker, publisher, sessions) = with_budget(1, 200_000);
+    let delayed = format!("$delayed/1/{}", sessions[0]);
+    broker.publish(publisher, &delayed, "x", Qos::AtLeastOnce);
+    report_budget(&mut broker, 0, DiskPressure::Exhausted);
+    broker.advance(Duration::from_secs(2));
+    report_budget(&mut broker, 200_000, DiskPressure::Normal);
+    broker.advance(Duration::from_secs(2));
+    assert_eq!(received(&mut broker, &sessions[0]), 1);
 }
 
 #[test]

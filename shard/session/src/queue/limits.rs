@@ -11,7 +11,7 @@ use crate::limits::OVERSHOOT_BYTES_MAX;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Overflow {
     /// A session whose queue is in memory slows its publishers from [`QueueLimits::memory_bytes_max`] on, and is refused
-    /// at [`QueueLimits::bytes_max`]. In all other respects as [`Self::DropOldest`].
+    /// at [`QueueLimits::bytes_max`] or [`crate::limits::UNSTORED_BYTES_MAX`]. In all other respects as [`Self::DropOldest`].
     #[default]
     Backpressure,
     /// The new message is dropped.
@@ -59,7 +59,7 @@ impl Default for QueueLimits {
     fn default() -> Self {
         Self {
             messages_max: u32::MAX,
-            bytes_max: 1 << 30,
+            bytes_max: u64::MAX,
             memory_bytes_max: 16 << 20,
             spill_bytes: 8 << 20,
             overflow: Overflow::default(),

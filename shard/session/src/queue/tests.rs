@@ -175,6 +175,16 @@ fn qos_0_far_behind_others_is_found() {
 }
 
 #[test]
+fn by_default_a_queue_that_is_not_stored_is_bounded() {
+    let (limits, mut queue) = (QueueLimits::default(), Queue::new());
+    let large = delivery(&"t".repeat(60_000), 1);
+    for _ in 0..UNSTORED_BYTES_MAX / large.message().cost_bytes() as u64 {
+        assert_eq!(push(&mut queue, large.clone(), &limits).0, Pushed::Queued);
+    }
+    assert_eq!(push(&mut queue, large, &limits).0, Pushed::Refused);
+}
+
+#[test]
 fn by_default_qos_1_outgrows_the_memory_bound_and_is_refused_at_the_hard_one() {
     let cost = delivery("a", 1).message().cost_bytes() as u64;
     let limits = QueueLimits {

@@ -160,10 +160,18 @@ impl Clients {
         }
     }
 
+    /// Tells the other shards what this one's queues use, and makes room for theirs.
+    pub(crate) fn exchange_quota(&mut self) {
+        if self.store.quota_mut().exchange() {
+            self.arm_eviction(RETRY_INTERVAL);
+        }
+    }
+
     /// Continues the search, or the eviction.
     pub(crate) fn eviction_timer(&mut self) {
         if self.eviction.timer.take_if(|at| *at <= self.now).is_some() {
             self.continue_search();
+            self.exchange_quota();
             self.pay_debt();
         }
     }

@@ -79,6 +79,10 @@ impl Engine {
 
     /// Handles an event from the store.
     pub(crate) fn handle_store(&mut self, event: Event, now: Instant, out: &mut Outputs) {
+        if let Event::Space(space) = event {
+            self.clients.store.quota_mut().set_budget(space);
+        }
+        self.clients.exchange_quota();
         if self.cluster.is_replicated() {
             self.shard_event(ShardEvent::Store(event), now, out);
         } else {
