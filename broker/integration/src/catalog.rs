@@ -11,7 +11,7 @@ use broker_formats::{JqPool, Registry, SchemaCompiler, SchemaOrigin};
 use broker_plugins::{Extensions, Plugins};
 use serde::Deserialize as _;
 use serde_json::Value;
-use shard_engine::RuleOptions;
+use shard_engine::{RuleOptions, TopicLimits};
 use shard_rules::{Diagnostic, Rule, Variables};
 use tracing::warn;
 
@@ -156,6 +156,11 @@ impl Compiler {
             node: self.node.clone(),
             sees_system: !config.rule_engine.ignore_sys_message,
             utc_offset_s: utc_offset_s(),
+            topic_limits: TopicLimits {
+                bytes_max: config.mqtt.max_topic_length,
+                levels_max: config.mqtt.max_topic_levels,
+                has_delayed: config.delayed.enable,
+            },
             variables: self.variables.clone(),
             formats: Some(Arc::new(registry.clone().with_jq(Arc::clone(&self.jq)))),
             listeners: listeners.collect(),
@@ -263,6 +268,7 @@ impl Catalog {
             && self.bridges.iter().chain(&previous.bridges).all(BTreeMap::is_empty)
             // `$SYS` events name the port of a listener even without rules.
             && own.listeners == other.listeners
+            && own.topic_limits == other.topic_limits
             && (self.rules.is_empty() || own.sees_system == other.sees_system)
     }
 }

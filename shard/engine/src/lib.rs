@@ -62,7 +62,7 @@ pub use metrics::{
 pub use rules::{
     BufferEvent, BufferLevel, BufferTarget, DeadLetterRecord, FailedInput, Lineage, Progress,
     RuleAction, RuleCount, RuleCounters, RuleEffects, RuleEntry, RuleMode, RuleOptions, RuleReport,
-    RuleRunner, RuleSet,
+    RuleRunner, RuleSet, TopicLimits,
 };
 pub use settings::{
     AutoSubscription, CommitSettings, DelayedSettings, Durability, EventSettings, ListenerId,

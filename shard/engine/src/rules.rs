@@ -14,6 +14,7 @@ mod publishers;
 mod runner;
 mod set;
 pub(crate) mod sparkplug;
+pub(crate) mod topic_limits;
 
 pub use self::counters::{BufferLevel, RuleCount, RuleCounters};
 pub use self::dead_letter::{DeadLetterRecord, FailedInput, Progress};
@@ -24,3 +25,4 @@ pub(crate) use self::order_key::partition_of_key;
 pub(crate) use self::publishers::Publisher;
 pub use self::runner::RuleRunner;
 pub use self::set::{BufferTarget, RuleAction, RuleEntry, RuleMode, RuleOptions, RuleSet};
+pub use self::topic_limits::TopicLimits;

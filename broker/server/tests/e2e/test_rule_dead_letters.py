@@ -73,6 +73,16 @@ def test_a_replay_repeats_no_output_that_has_succeeded(broker):
     assert watcher.payloads(3) == [b"#", b"all end", b"end"]
 
 
+def test_a_republish_to_a_topic_that_the_broker_refuses_is_a_dead_letter(broker):
+    watcher = watch(broker)
+    rule(broker, CORRECTED, republish("${payload}"))
+    topics = ["a/" * 128 + "a", "$SYS/a", "$delayed/soon/a", "$delayed/1/$SYS/a"]
+    publish(broker, *topics, "$delayed/0/out/1")
+    assert watcher.payloads(1) == [b"$delayed/0/out/1"]
+    assert payloads(broker) == topics
+    assert "mqtt.max_topic_levels" in ok(broker, "GET", LETTERS)["data"][0]["reason"]
+
+
 def test_a_cycle_of_rules_ends_in_a_dead_letter_and_a_rule_that_matches_its_own_message_has_none(broker):
     rule(broker, CORRECTED, republish("u/1"))
     rule(broker, 'SELECT payload FROM "u/#"', republish("t/2"), name="back")

@@ -13,6 +13,7 @@ use super::Clients;
 use super::session::Session;
 use crate::access::Granted;
 use crate::key::{ConnectionKey, SessionKey};
+use crate::rules::topic_limits::is_within;
 use crate::settings::{MqttSettings, RewriteAction, RewriteRule};
 
 pub use self::placeholders::Placeholders;
@@ -266,10 +267,7 @@ pub(crate) fn split_prefix(text: &str) -> (&str, &str) {
 
 /// Whether a topic or filter is within the length and level limits.
 pub(crate) fn is_within_limits(text: &str, mqtt: &MqttSettings) -> bool {
-    let levels_max = usize::from(mqtt.topic_levels_max);
-    // Each level needs a byte, so short topics skip the count.
-    let few_levels = text.len() < levels_max || text.split('/').count() <= levels_max;
-    text.len() <= usize::from(mqtt.topic_bytes_max) && few_levels
+    is_within(text, mqtt.topic_bytes_max, mqtt.topic_levels_max)
 }
 
 #[cfg(test)]

@@ -61,6 +61,7 @@ struct State {
 /// The evaluation of one rule on one event.
 struct Run<'a> {
     entry: &'a RuleEntry,
+    options: &'a RuleOptions,
     lineage: Lineage,
     /// What `effects` had used before the first rule ran on the event.
     used_before: (usize, usize),
@@ -154,6 +155,7 @@ impl RuleRunner {
         let mut run_one = |entry, lineage, effects: &mut RuleEffects| {
             let mut run = Run {
                 entry,
+                options: &set.options,
                 lineage,
                 used_before,
                 order_by,
@@ -384,10 +386,8 @@ impl Run<'_> {
             ));
         }
         let message = republish.render_with(output, self.state.is_lenient)?;
-        if message.topic.as_str().starts_with("$SYS/") {
-            return Err(Failure::Failed(
-                "republish: only the broker publishes below `$SYS/`".to_owned(),
-            ));
+        if let Some(why) = self.options.topic_limits.refusal(message.topic.as_str()) {
+            return Err(Failure::Failed(format!("republish: {why}")));
         }
         let lineage = Lineage {
             depth: self.lineage.depth + 1,

@@ -10,6 +10,7 @@ use wire_message::Seed;
 
 use super::counters::{BufferLevel, RuleCounters};
 use super::publishers::Publishers;
+use super::topic_limits::TopicLimits;
 use crate::limits::BUFFER_RESERVE_BYTES_MIN;
 
 /// The events that name both the publisher and the subscriber.
@@ -148,6 +149,8 @@ pub struct RuleOptions {
     pub sees_system: bool,
     /// The offset of the local time zone.
     pub utc_offset_s: i32,
+    /// The topics that rules may republish to.
+    pub topic_limits: TopicLimits,
     /// What `getenv` reads.
     pub variables: Variables,
     /// The schema registry and jq.

@@ -47,7 +47,18 @@ test("every message that an API error is constructed with has a translation", ()
 });
 
 test("every translation has its message in the broker, and keeps its arguments", () => {
-  const crates = ["access", "api", "config", "connectors", "control", "net", "plugins", "server", "values"];
+  const crates = [
+    "access",
+    "api",
+    "config",
+    "connectors",
+    "control",
+    "integration",
+    "net",
+    "plugins",
+    "server",
+    "values",
+  ];
   const all = [...crates.flatMap((name) => literals(`${name}/src`)), ...literals("../wire/text/src/decode.rs")];
   const known = new Set(all.map(({ text }) => text));
   expect(Object.keys(zh).filter((format) => !known.has(format))).toEqual([]);

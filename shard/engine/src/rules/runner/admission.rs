@@ -97,6 +97,7 @@ impl RuleRunner {
             }
             let mut run = Run {
                 entry,
+                options: &set.options,
                 lineage,
                 used_before,
                 order_by: "",
