@@ -212,7 +212,6 @@ def test_a_replay_leaves_room_for_new_messages(broker, target):
 
 
 def test_the_replay_of_a_rule_needs_its_actions_and_leaves_room_in_their_buffers(broker, target):
-    broker.expect_log("dead_letters|rule_failing")
     letters = "/rules/r/dead_letters"
     connector(broker, "http", {"url": target.url})
     action(broker, "http", {"body": "${payload}"}, options={"max_buffer_bytes": "8KB"})

@@ -18,7 +18,6 @@ CORRECTED = 'SELECT payload FROM "t/#"'
 
 
 def publish(broker, *payloads, name="c"):
-    broker.expect_log("dead_letters|rule_failing")
     with broker.client(name) as client:
         codes = [client.publish("t/1", payload, 1).code for payload in payloads]
     assert max(codes) < 0x80
@@ -121,7 +120,6 @@ def test_workers_and_events_have_dead_letters_too(broker, sql, corrected):
 @pytest.mark.parametrize("limit", [{"max_dead_letter_bytes": "5KB"}, {"dead_letter_ttl": "1s"}])
 def test_a_rule_that_always_fails_refuses_nobody_and_drops_its_oldest_inputs(start, limit):
     broker = start({f"rule_engine.{key}": value for key, value in limit.items()})
-    broker.expect_log("messages_dropped")
     rule(broker, FAILING)
     sent = [f"x{number:1000}" for number in range(20)]
     publish(broker, *sent)
