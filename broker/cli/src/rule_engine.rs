@@ -56,7 +56,8 @@ fn names(list: &Value) -> String {
 fn add(broker: &Broker, rule: &NewRule, out: &mut dyn Write) -> Result<(), CliError> {
     let republish = rule.republish.as_ref().map(|topic| {
         let payload = rule.payload.as_deref().unwrap_or_default();
-        json!({"function": "republish", "args": {"topic": topic, "payload": payload, "qos": rule.qos, "retain": rule.retain}})
+        let qos = rule.qos.map_or_else(|| json!("${qos}"), Value::from);
+        json!({"function": "republish", "args": {"topic": topic, "payload": payload, "qos": qos, "retain": rule.retain}})
     });
     let console = rule.console.then(|| json!({"function": "console"}));
     let actions: Vec<_> = republish

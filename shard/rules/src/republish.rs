@@ -6,7 +6,7 @@ use wire_message::{Qos, TopicRef, check_text};
 use crate::buffer::Buffer;
 use crate::error::Result;
 use crate::functions::boolean;
-use crate::input::{Forwarded, forwarded, interval, original};
+use crate::input::{Column, Forwarded, forwarded, interval, original, read};
 use crate::path::Cursor;
 use crate::suggest::{hint, nearest};
 use crate::template::text_of;
@@ -22,7 +22,7 @@ const ORIGINAL_USER_PROPERTIES: &str = "${pub_props.'User-Property'}";
 pub struct RepublishSettings<'a> {
     /// The topic. It has no default.
     pub topic: &'a str,
-    /// 0, 1 or 2; 0 if it is undefined.
+    /// 0, 1 or 2; that of the input if it is undefined.
     pub qos: &'a str,
     /// A boolean; false if it is undefined.
     pub retain: &'a str,
@@ -198,7 +198,10 @@ impl Republish {
                 checked => checked?,
             },
             payload,
-            qos: qos(self.qos.value(output)?)?,
+            qos: match self.qos.value(output)? {
+                named if named.is_defined() => qos(named)?,
+                _ => input_qos(output)?,
+            },
             retain: retain(self.retain.value(output)?)?,
             properties: properties.finish(),
             expiry_interval_s,
@@ -274,11 +277,17 @@ fn compile(
 }
 
 fn qos(value: Value<'_>) -> Result<Qos> {
-    let Some(value) = value.is_defined().then_some(value) else {
-        return Ok(Qos::AtMostOnce);
-    };
     let qos = unsigned(value).and_then(Qos::from_bits);
     qos.ok_or(EvalError::invalid("qos", "expected 0, 1 or 2"))
+}
+
+/// The QoS of the input: 0 for an event without a message, and 1 for a source that has no QoS, such as Kafka.
+fn input_qos(output: &Output<'_>) -> Result<Qos> {
+    let cx = output.context;
+    if !cx.event.kind().has(Column::Payload) {
+        return Ok(Qos::AtMostOnce);
+    }
+    Ok(qos(read(cx, Column::Qos)?).unwrap_or(Qos::AtLeastOnce))
 }
 
 fn retain(value: Value<'_>) -> Result<bool> {

@@ -47,9 +47,9 @@ pub struct NewRule {
     /// Payload template of the republished message; by default the output as JSON
     #[arg(long, value_name = "TEMPLATE", requires = "republish")]
     pub payload: Option<String>,
-    /// QoS of the republished message
-    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=2), requires = "republish")]
-    pub qos: u8,
+    /// QoS of the republished message; by default that of the input
+    #[arg(long, value_parser = clap::value_parser!(u8).range(..=2), requires = "republish")]
+    pub qos: Option<u8>,
     /// Set the RETAIN flag of the republished message
     #[arg(long, requires = "republish")]
     pub retain: bool,

@@ -37,7 +37,7 @@ enum FallbackKind {
 struct Arguments {
     /// Topic.
     topic: Templated,
-    /// QoS. Default: `${qos}`.
+    /// QoS. Default: `${qos}`, or 1 if the rule does not select it.
     qos: Option<Templated>,
     /// RETAIN flag. Default: `${retain}`.
     retain: Option<Templated>,

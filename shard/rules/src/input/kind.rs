@@ -150,7 +150,7 @@ impl EventKind {
         self.columns().iter().filter(|&one| one != C::Metadata)
     }
 
-    pub(super) const fn has(self, column: Column) -> bool {
+    pub(crate) const fn has(self, column: Column) -> bool {
         self.columns().contains(column)
     }
 }

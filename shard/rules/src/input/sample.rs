@@ -73,6 +73,8 @@ const ALARM: Alarm<'_> = Alarm {
 pub(crate) fn with_properties<'a>(arena: &'a Bump, properties: &'a [u8]) -> &'a Event<'a> {
     let message = arena.alloc(Message {
         properties,
+        // The output has come from a durable buffer, and does not record the QoS of its input.
+        qos: Qos::AtLeastOnce,
         ..MESSAGE
     });
     let client = &CLIENT;
