@@ -79,9 +79,11 @@ impl Replay {
             if !topics.iter().any(|it| it.as_ref().matches(stored.topic())) {
                 continue;
             }
+            // Records of earlier releases have no provenance.
+            let by_position = u128::from(stream_id) << 64 | u128::from(record.offset);
+            let (id, username) = stored.provenance().names().unwrap_or_default();
             let message = Message {
-                // The same in every replay, so that a target can deduplicate.
-                id: u128::from(stream_id) << 64 | u128::from(record.offset),
+                id: (**stored).as_ref().id().unwrap_or(by_position),
                 topic: stored.topic().as_str(),
                 payload: stored.payload(),
                 qos: stored.qos(),
@@ -92,7 +94,11 @@ impl Replay {
                 received_at_ms: record.time.0.cast_signed(),
             };
             let event = Event::Publish {
-                client: &Client::default(),
+                client: &Client {
+                    id,
+                    username,
+                    ..Client::default()
+                },
                 message: &message,
             };
             runner.set_time(message.received_at_ms.saturating_mul(1_000_000));

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use shard_rules::{Hook, HookMessage};
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
-use wire_message::{Expiry, Instant, MessageRef, PublisherId};
+use wire_message::{Expiry, Instant, MessageRef, Provenance, PublisherId};
 
 use crate::chain::Chain;
 use crate::executor::{Executor, lock};
@@ -62,6 +62,7 @@ impl Node {
                 expiry: Expiry::NEVER,
                 received_at: Instant::ZERO,
                 publisher: PublisherId::BROKER,
+                provenance: Provenance::NONE,
             };
             if let Some(broker) = self.broker.get() {
                 broker.publish(message.to_message()).await;

@@ -2,7 +2,11 @@
 //!
 //! ```text
 //! kind 1 | length-prefixed metadata archive | message bytes | trailer that earlier versions skip
+//!
+//! trailer: received at 8 | flags 1 | length 2 | provenance
 //! ```
+//!
+//! A trailer ends after the last part that is needed.
 
 use std::borrow::Cow;
 
@@ -49,6 +53,8 @@ pub struct MessagePayload<'a> {
     /// Unix time in milliseconds at which the origin node received it, by that node's clock; `None` from earlier
     /// versions. Encoded after the payload.
     pub received_at: Option<u64>,
+    /// The encoded [`wire_message::Provenance`]. It is sent only with `received_at`.
+    pub provenance: &'a [u8],
     /// Requests a [`Content::Confirm`]. Encoded first, under a separate kind.
     pub tag: Option<DeliveryTag>,
     /// Whether the receiver may delay and batch the acknowledgement, because nothing waits for it.
@@ -99,7 +105,7 @@ impl PacketsPayload<'_> {
         begin[0] = PACKETS;
         begin[1..].copy_from_slice(&length(archive).to_le_bytes());
         frame::put_into(&metadata, archive);
-        write_trailer(self.received_at, self.is_lazy_ack, out);
+        write_trailer(self.received_at, self.is_lazy_ack, &[], out);
     }
 }
 
@@ -129,8 +135,10 @@ const PACKETS_HEAD: usize = 1 + 4 + size_of::<ArchivedPacketsV1>();
 
 const NO_EXPIRY: u32 = u32::MAX;
 
-/// The only byte after the timestamp if the acknowledgement may be delayed.
+/// The flag that the acknowledgement may be delayed.
 const LAZY_ACK: u8 = 1;
+/// The flag that a provenance follows.
+const PROVENANCE: u8 = 2;
 
 const INTEREST: u8 = 0;
 const MESSAGE: u8 = 1;
@@ -193,7 +201,12 @@ impl<'a> Payload<'a> {
                 for part in [message.topic, message.properties, message.payload] {
                     append(out, part);
                 }
-                write_trailer(message.received_at, message.is_lazy_ack, out);
+                write_trailer(
+                    message.received_at,
+                    message.is_lazy_ack,
+                    message.provenance,
+                    out,
+                );
             }
             Self::Packets(packets) => {
                 let start = out.len();
@@ -242,7 +255,7 @@ impl<'a> Payload<'a> {
                     is_v5: metadata.is_v5,
                     bytes: take_field(&mut rest, metadata.bytes.to_native())?,
                     received_at: rest.first_chunk().map(|at| u64::from_le_bytes(*at)),
-                    is_lazy_ack: rest.get(8..) == Some(&[LAZY_ACK]),
+                    is_lazy_ack: read_trailer(rest).0,
                 })))
             }
             _ => Ok(None),
@@ -254,10 +267,14 @@ fn read_message(body: &[u8]) -> Result<MessagePayload<'_>, LinkError> {
     let metadata = frame::read::<ArchivedMessageV1>(body)?;
     let mut rest = after_archive(body)?;
     let expiry_s = metadata.expiry_s.to_native();
+    let topic = take_field(&mut rest, metadata.topic_bytes.to_native())?;
+    let properties = take_field(&mut rest, metadata.properties_bytes.to_native())?;
+    let payload = take_field(&mut rest, metadata.payload_bytes.to_native())?;
+    let (is_lazy_ack, provenance) = read_trailer(rest);
     Ok(MessagePayload {
-        topic: take_field(&mut rest, metadata.topic_bytes.to_native())?,
-        properties: take_field(&mut rest, metadata.properties_bytes.to_native())?,
-        payload: take_field(&mut rest, metadata.payload_bytes.to_native())?,
+        topic,
+        properties,
+        payload,
         publisher: metadata.publisher.to_native(),
         expiry_s: Some(expiry_s).filter(|seconds| *seconds != NO_EXPIRY),
         qos: metadata.qos,
@@ -269,16 +286,42 @@ fn read_message(body: &[u8]) -> Result<MessagePayload<'_>, LinkError> {
             .map(|hash| hash.to_native())
             .collect(),
         received_at: rest.first_chunk().map(|at| u64::from_le_bytes(*at)),
+        provenance,
         tag: None,
-        is_lazy_ack: rest.get(8..) == Some(&[LAZY_ACK]),
+        is_lazy_ack,
     })
 }
 
+/// Whether the acknowledgement may be delayed, and the provenance. Frames that earlier releases queued on disk have other
+/// bytes after the timestamp, so only an exact match counts.
+#[inline]
+fn read_trailer(trailer: &[u8]) -> (bool, &[u8]) {
+    match trailer.get(8..) {
+        Some([LAZY_ACK]) => (true, &[]),
+        Some([flags, low, high, provenance @ ..])
+            if flags & !LAZY_ACK == PROVENANCE
+                && usize::from(u16::from_le_bytes([*low, *high])) == provenance.len() =>
+        {
+            (flags & LAZY_ACK != 0, provenance)
+        }
+        _ => (false, &[]),
+    }
+}
+
 /// Appends the optional trailer, which the first protocol version lacks.
-fn write_trailer(received_at: Option<u64>, is_lazy_ack: bool, out: &mut Vec<u8>) {
+fn write_trailer(
+    received_at: Option<u64>,
+    is_lazy_ack: bool,
+    provenance: &[u8],
+    out: &mut Vec<u8>,
+) {
     let Some(at) = received_at else { return };
     out.extend(at.to_le_bytes());
-    if is_lazy_ack {
+    if let Ok(length @ 1..) = u16::try_from(provenance.len()) {
+        out.push(PROVENANCE | if is_lazy_ack { LAZY_ACK } else { 0 });
+        out.extend(length.to_le_bytes());
+        out.extend_from_slice(provenance);
+    } else if is_lazy_ack {
         out.push(LAZY_ACK);
     }
 }
@@ -288,7 +331,7 @@ fn length(part: &[u8]) -> u32 {
 }
 
 /// The bytes after the first archive.
-fn after_archive(body: &[u8]) -> Result<&[u8], LinkError> {
+pub(super) fn after_archive(body: &[u8]) -> Result<&[u8], LinkError> {
     let tail = body.split_first_chunk().and_then(|(length, rest)| {
         let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
         rest.get(length..)

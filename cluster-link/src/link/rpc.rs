@@ -10,6 +10,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::content::deserialize;
 use super::frame;
+use super::payload::after_archive;
 use super::{LinkError, Status};
 
 pub use self::evacuation::{Count, CountReply};
@@ -33,6 +34,11 @@ macro_rules! rpcs {
                         frame::put(rpc, out);
                     })+
                 }
+                if let Self::Replicas(Replicas { replicas, .. })
+                | Self::Matches(Matches { replicas, .. }) = self
+                {
+                    replicas::write_provenance(replicas, out);
+                }
             }
 
             /// Decodes an RPC; `None` for a kind from a later version.
@@ -42,10 +48,16 @@ macro_rules! rpcs {
             /// [`LinkError::Malformed`]; close the connection.
             pub fn read(content: &[u8]) -> Result<Option<Self>, LinkError> {
                 let (kind, body) = content.split_first().ok_or(LinkError::Malformed)?;
-                Ok(match kind {
-                    $($kind => Some(Self::$name(deserialize(body)?)),)+
-                    _ => None,
-                })
+                let mut rpc = match kind {
+                    $($kind => Self::$name(deserialize(body)?),)+
+                    _ => return Ok(None),
+                };
+                if let Self::Replicas(Replicas { replicas, .. })
+                | Self::Matches(Matches { replicas, .. }) = &mut rpc
+                {
+                    replicas::read_provenance(replicas, after_archive(body)?)?;
+                }
+                Ok(Some(rpc))
             }
         }
     };
@@ -110,6 +122,7 @@ mod tests {
             life_ms: Some(5),
             time: 6,
             mark: 7,
+            provenance: Vec::new(),
         }
     }
 

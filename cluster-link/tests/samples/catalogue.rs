@@ -170,6 +170,8 @@ fn replication() -> [(&'static str, Payload<'static>); 5] {
     ]
 }
 
+const PROVENANCE: &[u8] = b"\x01\0\0\0\0\0\0\0\x02id";
+
 fn message() -> MessagePayload<'static> {
     MessagePayload {
         topic: b"site/7",
@@ -184,6 +186,7 @@ fn message() -> MessagePayload<'static> {
         received_at: Some(1_700_000_000_000),
         tag: None,
         is_lazy_ack: false,
+        provenance: &[],
     }
 }
 
@@ -219,6 +222,21 @@ fn messages() -> Vec<(&'static str, Payload<'static>)> {
             Payload::Packets(PacketsPayload {
                 is_lazy_ack: true,
                 ..packets
+            }),
+        ),
+        (
+            "message-provenance",
+            Payload::Message(MessagePayload {
+                provenance: PROVENANCE,
+                ..message.clone()
+            }),
+        ),
+        (
+            "message-provenance-lazy-ack",
+            Payload::Message(MessagePayload {
+                provenance: PROVENANCE,
+                is_lazy_ack: true,
+                ..message.clone()
             }),
         ),
         ("message", Payload::Message(message)),
@@ -270,6 +288,7 @@ fn retained() -> Vec<(&'static str, Rpc)> {
         life_ms: Some(5),
         time: 6,
         mark: 7,
+        provenance: Vec::new(),
     };
     let digests = Digests {
         number: 1,
@@ -299,6 +318,15 @@ fn retained() -> Vec<(&'static str, Rpc)> {
         next: Some("site/8".into()),
         is_complete: true,
     };
+    let named = RetainedReplica {
+        provenance: PROVENANCE.into(),
+        ..replica.clone()
+    };
+    let with_provenance = Replicas {
+        number: 1,
+        replicas: vec![replica.clone(), named],
+        after: None,
+    };
     let replicas = Replicas {
         number: 1,
         replicas: vec![replica],
@@ -309,6 +337,7 @@ fn retained() -> Vec<(&'static str, Rpc)> {
         ("differing", Rpc::Differing(differing)),
         ("missing", Rpc::Missing(missing)),
         ("replicas", Rpc::Replicas(replicas)),
+        ("replicas-provenance", Rpc::Replicas(with_provenance)),
         ("lookup", Rpc::Lookup(lookup)),
         ("matches", Rpc::Matches(matches)),
     ]

@@ -7,6 +7,7 @@ mod alias;
 mod backpressure;
 mod generations;
 mod identity;
+mod ingress;
 mod park;
 
 mod cluster_sessions;
@@ -80,6 +81,7 @@ pub(crate) use self::dedup::served;
 pub(crate) use self::deliver::Delivered;
 pub(crate) use self::diagnostics::{Refusal, topic_of, waited};
 pub(crate) use self::expiry::expiry_reason;
+pub(crate) use self::ingress::{API_CLIENT, Author};
 pub(crate) use self::listeners::{Drain, Listeners};
 pub(crate) use self::pending::{
     Authorization, Authorized, EnhancedAuth, PendingPacket, Prefetching, ResumeCheck, Wait,
@@ -88,9 +90,7 @@ pub(crate) use self::persistent::{MovedEntry, from_record, order, to_record};
 pub(crate) use self::retained_replay::{BACKOFF_MIN, RetainedReplay, is_session_state};
 pub(crate) use self::retained_runs::{RetainOutcome, Run};
 pub use self::rewrite::Placeholders;
-pub(crate) use self::rewrite::{
-    EffectiveTopic, is_within_limits, rewrite_and_mount, rewritten, split_prefix,
-};
+pub(crate) use self::rewrite::{EffectiveTopic, is_within_limits, rewrite_and_mount, split_prefix};
 pub(crate) use self::session::{Identity, Session};
 pub(crate) use self::tap::{Dropped, EventClient, Hooked, describe};
 pub(crate) use self::tenants::Tenancy;

@@ -126,16 +126,20 @@ impl Engine {
             clients: Clients::new(settings, &info, now),
             info,
         };
-        engine.update_tapped_topics();
         engine.arm_retained_sweep(now);
         engine.declare_initial_streams(now);
+        engine.update_tapped_topics();
         engine
     }
 
-    /// Excludes the topics that rules and hooks select from the fast path.
+    /// Excludes the topics that rules and hooks select, or that streams store, from the fast path, which records no provenance.
     fn update_tapped_topics(&mut self) {
+        let clients = &self.clients;
+        clients.rules.follow_rewrites(clients.broker_rewrites());
+        let mut filters = clients.rules.filters();
+        filters.extend(clients.streams.catalog.topics().cloned());
         let (routes, _) = self.router.routes_mut();
-        routes.set_tapped(self.clients.rules.filters());
+        routes.set_tapped(filters);
     }
 
     /// Replaces the wall clock after it has jumped relative to the monotonic clock.

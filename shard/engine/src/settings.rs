@@ -16,12 +16,13 @@ use crate::access::{Access, Open};
 use crate::admission::{OverloadSettings, QueuePool, TenantQuota};
 use crate::rules::RuleSet;
 
+pub use crate::rules::{RewriteAction, RewriteRule};
+
 pub use self::listener::{Durability, ListenerId, ListenerSettings, Zone};
 pub use self::mqtt::{MqttSettings, Overlap};
 pub use self::stream::{QueueDefinition, StreamDefinition, dead_letter_name, dead_letter_owner};
 pub use self::topics::{
-    AutoSubscription, DelayedSettings, EventSettings, RetainedSettings, RewriteAction, RewriteRule,
-    SharedSettings,
+    AutoSubscription, DelayedSettings, EventSettings, RetainedSettings, SharedSettings,
 };
 
 /// An engine's settings, identical on all shards of a process.

@@ -31,7 +31,7 @@ pub(crate) use self::full::FullQueues;
 pub(crate) use self::leader::Leader;
 pub(crate) use self::lifecycle::Lifecycle;
 pub(crate) use self::log::Log;
-pub(crate) use self::properties::{deletion_notice, delivery_of, gap_notice, tenant_of};
+pub(crate) use self::properties::{deletion_notice, delivery_of, gap_notice};
 pub(crate) use self::reader::StreamReader;
 pub(crate) use self::readers::Readers;
 

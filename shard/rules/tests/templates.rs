@@ -1,7 +1,8 @@
 //! Templates, and the messages that republish makes with them.
 
 use shard_rules::{
-    Environment, EvalError, Message, Output, Republish, RepublishSettings, Republished, Template,
+    Environment, EvalError, Event, EventKind, Message, Output, Republish, RepublishSettings,
+    Republished, Template,
 };
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{PayloadFormat, PublishProperties, UserProperties};
@@ -120,7 +121,6 @@ fn republish_takes_its_defaults_from_the_output() {
     });
     let expected = Republished {
         payload: b"undefined",
-        qos: Qos::AtMostOnce,
         retain: false,
         properties: b"",
         ..expected
@@ -128,6 +128,51 @@ fn republish_takes_its_defaults_from_the_output() {
     republish("topic", &settings(), |message| {
         assert_eq!(message, Ok(expected));
     });
+}
+
+#[test]
+fn an_undefined_qos_is_that_of_the_input() {
+    let action = Republish::compile(&settings()).unwrap();
+    let qos_of = |sql: &str, event: &Event<'_>| {
+        let (rule, environment, mut scratch) = (rule(sql), Environment::default(), scratch());
+        let mut evaluation = scratch.begin(event, &environment);
+        let output = evaluation.run(&rule).unwrap().next().unwrap();
+        action.render(&output).unwrap().qos
+    };
+    for qos in [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce] {
+        let message = Message {
+            qos,
+            ..message(b"")
+        };
+        assert_eq!(qos_of("SELECT topic FROM '#'", &publish(&message)), qos);
+        assert_eq!(
+            qos_of("SELECT 0 AS qos FROM '#'", &publish(&message)),
+            Qos::AtMostOnce
+        );
+    }
+    let source = |source, columns| Event::Source {
+        source,
+        id: 1,
+        payload: b"",
+        properties: &[],
+        columns,
+    };
+    let mqtt = source("mqtt:s", &[("qos", "2")]);
+    assert_eq!(
+        qos_of("SELECT id FROM \"$bridges/mqtt:s\"", &mqtt),
+        Qos::ExactlyOnce
+    );
+    let kafka = source("kafka:s", &[]);
+    assert_eq!(
+        qos_of("SELECT id FROM \"$bridges/kafka:s\"", &kafka),
+        Qos::AtLeastOnce
+    );
+    let subscribed = Event::Simulated {
+        kind: EventKind::Subscribed,
+        columns: b"{}",
+    };
+    let sql = "SELECT topic FROM \"$events/session/subscribed\"";
+    assert_eq!(qos_of(sql, &subscribed), Qos::AtMostOnce);
 }
 
 #[test]

@@ -185,7 +185,7 @@ impl Delivery {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use wire_message::{Expiry, Instant, MessageRef, PublisherId, TopicRef};
+    use wire_message::{Expiry, Instant, MessageRef, Provenance, PublisherId, TopicRef};
 
     use super::*;
 
@@ -200,6 +200,7 @@ pub(crate) mod tests {
             expiry,
             received_at: Instant::ZERO,
             publisher: PublisherId(1),
+            provenance: Provenance::NONE,
         };
         Arc::new(message.to_message())
     }

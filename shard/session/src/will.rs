@@ -110,7 +110,7 @@ impl Will {
 
 #[cfg(test)]
 mod tests {
-    use wire_message::{PublisherId, Qos, TopicRef};
+    use wire_message::{Provenance, PublisherId, Qos, TopicRef};
 
     use super::*;
 
@@ -124,6 +124,7 @@ mod tests {
             expiry: Expiry::NEVER,
             received_at: Instant::ZERO,
             publisher: PublisherId(3),
+            provenance: Provenance::NONE,
         };
         Will::new(&message, expiry_s, delay_s)
     }

@@ -13,7 +13,9 @@ use std::sync::Arc;
 use std::time::Instant as Clock;
 
 use shard_topics::{Retained, RetainedCursor, RetainedLimits};
-use wire_message::{Expiry, FilterRef, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{
+    Expiry, FilterRef, Instant, Message, MessageRef, Provenance, PublisherId, Qos, TopicRef,
+};
 
 fn message(topic: &str) -> Arc<Message> {
     let parts = MessageRef {
@@ -25,6 +27,7 @@ fn message(topic: &str) -> Arc<Message> {
         expiry: Expiry::NEVER,
         received_at: Instant::ZERO,
         publisher: PublisherId::BROKER,
+        provenance: Provenance::NONE,
     };
     Arc::new(parts.to_message())
 }

@@ -15,7 +15,8 @@ use shard_topics::{
     RouteCacheLimits, RouteVersions, SessionIndex, Subscription, SubscriptionId, TopicKey,
 };
 use wire_message::{
-    Expiry, FilterTarget, Instant, MessageRef, PublisherId, Qos, Seed, ShardId, TopicRef,
+    Expiry, FilterTarget, Instant, MessageRef, Provenance, PublisherId, Qos, Seed, ShardId,
+    TopicRef,
 };
 
 const SEED: Seed = Seed(5);
@@ -199,6 +200,7 @@ fn a_retained_message_costs_little_more_than_itself() {
                 expiry: Expiry::NEVER,
                 received_at: Instant::ZERO,
                 publisher: PublisherId::BROKER,
+                provenance: Provenance::NONE,
             };
             Arc::new(parts.to_message())
         })

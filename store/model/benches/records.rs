@@ -13,7 +13,9 @@ use store_model::{
     ClientSession, Enqueue, EntryPlace, Family, Number, Operation, PutSession, PutSubscription,
     Queued, Refcount, SessionKind, Sink, Stored, Subscription, WallClock, Writer,
 };
-use wire_message::{ClientId, Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{
+    ClientId, Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, TopicRef,
+};
 
 const ROUNDS: u32 = 5;
 const MESSAGES: u32 = 200_000;
@@ -76,6 +78,7 @@ fn message() -> Arc<Message> {
         expiry: Expiry::NEVER,
         received_at: Instant::ZERO,
         publisher: PublisherId(1),
+        provenance: Provenance::NONE,
     };
     Arc::new(message.to_message())
 }

@@ -43,6 +43,7 @@ impl BodyDigest {
             context.update(&(part.len() as u64).to_be_bytes());
             context.update(part);
         }
+        context.update(body.provenance.as_bytes());
         Self(
             context
                 .finish()

@@ -35,7 +35,8 @@ use store_model::{
 };
 use store_rocks::{Database, Options, Settings, Store, Wake};
 use wire_message::{
-    Expiry, Instant as CoreInstant, Message, MessageRef, PublisherId, Qos, Seed, TopicRef,
+    Expiry, Instant as CoreInstant, Message, MessageRef, Provenance, PublisherId, Qos, Seed,
+    TopicRef,
 };
 
 use self::log::Workload;
@@ -306,6 +307,7 @@ fn message(payload: usize) -> Arc<Message> {
         expiry: Expiry::NEVER,
         received_at: CoreInstant::ZERO,
         publisher: PublisherId(1),
+        provenance: Provenance::NONE,
     };
     Arc::new(message.to_message())
 }

@@ -1,7 +1,7 @@
 //! The published message.
 
 use crate::topic_name::trusted;
-use crate::{Expiry, Instant, Qos, TopicRef, append};
+use crate::{Expiry, Instant, Provenance, Qos, TopicRef, append};
 
 /// Identifies a message's publisher, for No Local and for ordering.
 ///
@@ -13,6 +13,12 @@ pub struct PublisherId(pub u64);
 impl PublisherId {
     /// The broker itself: `$SYS` topics and publishes from the control plane.
     pub const BROKER: Self = Self(0);
+
+    /// The ID of its message with this serial number.
+    #[must_use]
+    pub const fn message_id(self, serial: u64) -> u128 {
+        (self.0 as u128) << 64 | serial as u128
+    }
 }
 
 /// A message whose parts are borrowed: from the packet it came in, or from a [`Message`].
@@ -39,9 +45,19 @@ pub struct MessageRef<'a> {
     pub received_at: Instant,
     /// The publisher.
     pub publisher: PublisherId,
+    /// Its serial number and the publisher's names, as far as they are recorded.
+    pub provenance: Provenance<'a>,
 }
 
 impl MessageRef<'_> {
+    /// The ID that rules see, if the message has a serial number.
+    #[must_use]
+    #[inline]
+    pub fn id(&self) -> Option<u128> {
+        let serial = self.provenance.serial()?;
+        Some(self.publisher.message_id(serial.value()))
+    }
+
     /// The [`Message::cost_bytes`] of an owned copy.
     #[must_use]
     pub fn cost_bytes(&self) -> usize {
@@ -53,13 +69,19 @@ impl MessageRef<'_> {
     #[must_use]
     pub fn to_message(&self) -> Message {
         let topic = self.topic.as_str().as_bytes();
-        let mut body = Vec::with_capacity(topic.len() + self.properties.len() + self.payload.len());
+        let provenance = self.provenance.as_bytes();
+        let content_bytes = topic.len() + self.properties.len() + self.payload.len();
+        let mut body = Vec::with_capacity(content_bytes + provenance.len());
         body.extend_from_slice(topic);
         body.extend_from_slice(self.properties);
         append(&mut body, self.payload);
+        if !provenance.is_empty() {
+            body.extend_from_slice(provenance);
+        }
         Message {
-            topic_bytes: u32_len(topic),
-            properties_bytes: u32_len(self.properties),
+            topic_bytes: u32_len(topic.len()),
+            properties_bytes: u32_len(self.properties.len()),
+            content_bytes: u32_len(content_bytes),
             body: body.into_boxed_slice(),
             qos: self.qos,
             retain: self.retain,
@@ -73,12 +95,14 @@ impl MessageRef<'_> {
 
 /// A published message, immutable; shards and queues share it behind an `Arc`.
 ///
-/// Topic, properties and payload share one allocation.
+/// Topic, properties, payload and provenance share one allocation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     body: Box<[u8]>,
     topic_bytes: u32,
     properties_bytes: u32,
+    /// The size of the body before the provenance.
+    content_bytes: u32,
     expiry: Expiry,
     received_at: Instant,
     arrived_at: Instant,
@@ -89,7 +113,7 @@ pub struct Message {
 
 #[expect(
     clippy::indexing_slicing,
-    reason = "the two lengths are those of parts of the body"
+    reason = "the lengths are those of parts of the body"
 )]
 impl Message {
     /// The message, borrowed.
@@ -104,6 +128,7 @@ impl Message {
             expiry: self.expiry,
             received_at: self.received_at,
             publisher: self.publisher,
+            provenance: self.provenance(),
         }
     }
 
@@ -135,7 +160,14 @@ impl Message {
     /// The payload.
     #[must_use]
     pub fn payload(&self) -> &[u8] {
-        &self.body[(self.topic_bytes + self.properties_bytes) as usize..]
+        &self.body[(self.topic_bytes + self.properties_bytes) as usize..self.content_bytes as usize]
+    }
+
+    /// See [`MessageRef::provenance`].
+    #[must_use]
+    #[inline]
+    pub fn provenance(&self) -> Provenance<'_> {
+        Provenance(&self.body[self.content_bytes as usize..])
     }
 
     /// Quality of service as published.
@@ -181,15 +213,15 @@ impl Message {
         self.publisher
     }
 
-    /// Bytes of memory the message holds: what queue limits in bytes count.
+    /// Bytes of memory the message holds, without its provenance: what queue limits in bytes count.
     #[must_use]
     pub fn cost_bytes(&self) -> usize {
-        size_of::<Self>() + self.body.len()
+        size_of::<Self>() + self.content_bytes as usize
     }
 }
 
-fn u32_len(bytes: &[u8]) -> u32 {
-    u32::try_from(bytes.len()).expect("an MQTT packet has less than 256 MiB")
+fn u32_len(length: usize) -> u32 {
+    u32::try_from(length).expect("an MQTT packet has less than 256 MiB")
 }
 
 #[cfg(test)]
@@ -207,10 +239,16 @@ mod tests {
             expiry: Expiry::after(Some(3), Instant::ZERO),
             received_at: Instant::from_secs(1),
             publisher: PublisherId(7),
+            provenance: Provenance::NONE,
         };
         let message = parts.to_message();
         assert_eq!(message.as_ref(), parts);
         assert!(message.cost_bytes() > 13);
         assert_eq!(parts.cost_bytes(), message.cost_bytes());
+    }
+
+    #[test]
+    fn provenance_takes_no_room_unless_it_is_recorded() {
+        assert_eq!(size_of::<Message>(), 64);
     }
 }

@@ -6,7 +6,7 @@
 
 use std::hint::black_box;
 
-use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{Expiry, Instant, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 use wire_mqtt::{Frame, Publish, PublishProperties, Side, Version, forward, frame};
 
 const TOPIC: &str = "fleet/bus/0421/speed";
@@ -44,6 +44,7 @@ fn encode(version: Version, count: u32) -> usize {
         expiry: Expiry::NEVER,
         received_at: Instant::ZERO,
         publisher: PublisherId(1),
+        provenance: Provenance::NONE,
     };
     let form = forward::Form::new(version, Qos::AtMostOnce);
     let mut out = Vec::with_capacity(1024);

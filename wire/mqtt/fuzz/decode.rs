@@ -1,6 +1,6 @@
 //! Any bytes as one packet.
 
-use wire_message::{Expiry, Instant, MessageRef, PublisherId};
+use wire_message::{Expiry, Instant, MessageRef, Provenance, PublisherId};
 use wire_mqtt::{Frame, Packet, Publish, Side, VARINT_MAX, Version, forward, frame};
 
 const VERSIONS: [Version; 3] = [Version::V31, Version::V311, Version::V5];
@@ -83,6 +83,7 @@ fn deliver(publish: &Publish<'_>, version: Version) {
         expiry: Expiry::NEVER,
         received_at: Instant::ZERO,
         publisher: PublisherId::BROKER,
+        provenance: Provenance::NONE,
     };
     let form = forward::Form {
         packet_id: publish.packet_id,

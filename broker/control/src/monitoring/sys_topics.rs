@@ -7,7 +7,7 @@
 use std::time::SystemTime;
 
 use jiff::Timestamp;
-use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 
 use super::metrics::emqx;
 use super::status::duration;
@@ -57,6 +57,7 @@ impl SysMessage {
             // The publishing shard sets the time.
             received_at: Instant::ZERO,
             publisher: PublisherId::BROKER,
+            provenance: Provenance::NONE,
         };
         message.to_message()
     }

@@ -26,8 +26,8 @@ const UNAUTHENTICATED_LOOKUP: &str = "some listener does not authenticate user n
 const BACKEND_FAILURE: &str = "if it is down or its answer is invalid, EMQX tries the next source and `no_match`, and Skein \
     denies. For outages, see `questions.no_answer`";
 
-const REWRITE: &str = "only the topics of clients are rewritten, not those of the API or of rules. If the `re` of the last \
-    matching rule fails, Skein tries earlier rules, and EMQX does not";
+const REWRITE: &str =
+    "if the `re` of the last matching rule fails, Skein tries earlier rules, and EMQX does not";
 
 const MOUNT_VALUES: &str = "a client is refused if it lacks an attribute, or if a value contains `/`, `+` or `#`. Only a mount \
     point that is one attribute from a backend or token, and nothing else, may have several levels or be empty";

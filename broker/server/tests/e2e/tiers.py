@@ -393,6 +393,7 @@ STABLE_CLUSTERS = (
     "test_tenant_isolation.py::test_in_a_cluster",
     "test_tutorial.py::test_the_tutorial",
     "test_workers.py::test_in_a_cluster",
+    "test_origins.py::test_in_a_cluster",
 )
 
 # The other cluster tests. They wait for a failover, or for the balancer, whose pace follows the failover timeout.

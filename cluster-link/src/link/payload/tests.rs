@@ -25,6 +25,7 @@ fn payloads_round_trip_and_truncated_ones_are_rejected() {
             received_at: None,
             tag: None,
             is_lazy_ack: false,
+            provenance: &[],
         }),
         Payload::Packets(PacketsPayload {
             publisher: 8,
@@ -106,6 +107,7 @@ fn the_receive_time_is_an_optional_trailer() {
         received_at: Some(1_700_000_000_000),
         tag: None,
         is_lazy_ack: false,
+        provenance: &[],
     };
     let mut bytes = Vec::new();
     Payload::Message(message.clone()).write(&mut bytes);

@@ -17,7 +17,11 @@
 //! A topic's *position* is its hash with the 16 bits that select its owner moved to the front. These bits are its
 //! slice, and their first eight are the slice's group.
 
+use rkyv::with::Skip;
 use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::link::content::deserialize;
+use crate::link::{LinkError, frame};
 
 /// Digests of the topics that both sender and receiver own.
 #[derive(Archive, Deserialize, Serialize, Clone, Debug, PartialEq, Eq)]
@@ -110,4 +114,28 @@ pub struct RetainedReplica {
     pub time: u64,
     /// The tie-breaker for equal timestamps.
     pub mark: u64,
+    /// The encoded [`wire_message::Provenance`]. It is sent in a second archive, which earlier versions skip.
+    #[rkyv(with = Skip)]
+    pub provenance: Vec<u8>,
+}
+
+/// Appends the archive with the provenance of each replica, unless none has one.
+pub(super) fn write_provenance(replicas: &[RetainedReplica], out: &mut Vec<u8>) {
+    if replicas.iter().any(|it| !it.provenance.is_empty()) {
+        let all: Vec<_> = replicas.iter().map(|it| it.provenance.clone()).collect();
+        frame::put(&all, out);
+    }
+}
+
+/// The inverse of [`write_provenance`].
+pub(super) fn read_provenance(
+    replicas: &mut [RetainedReplica],
+    rest: &[u8],
+) -> Result<(), LinkError> {
+    if !rest.is_empty() {
+        for (replica, provenance) in replicas.iter_mut().zip(deserialize::<Vec<Vec<u8>>>(rest)?) {
+            replica.provenance = provenance;
+        }
+    }
+    Ok(())
 }

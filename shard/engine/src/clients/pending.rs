@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shard_replication::PartitionId;
 use shard_topics::{Prefetch, SubscriptionId};
-use wire_message::{ClientId, Instant};
+use wire_message::{ClientId, Instant, Serial};
 use wire_mqtt::ReasonCode;
 
 use super::connection::Connection;
@@ -43,6 +43,8 @@ pub(crate) struct PendingPacket {
     pub(crate) until: Option<Instant>,
     /// Whether that deadline has passed.
     pub(crate) refused: bool,
+    /// The serial number of its message, which hooks or the retained store may have already.
+    pub(crate) serial: Option<Serial>,
     /// The result of the publish hooks.
     pub(super) hooked: Option<Box<Hooked>>,
     /// The route of its topic.

@@ -4,17 +4,16 @@ mod placeholders;
 
 use std::borrow::Cow;
 
-use regex::Captures;
 use wire_message::{ClientId, TopicName, TopicRef};
-use wire_mqtt::{Connect, ReasonCode};
+use wire_mqtt::Connect;
 
 use self::placeholders::attributes_in;
 use super::Clients;
-use super::session::Session;
 use crate::access::Granted;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::rules::topic_limits::is_within;
-use crate::settings::{MqttSettings, RewriteAction, RewriteRule};
+use crate::rules::{RewriteAction, RewriteRule, rewrite};
+use crate::settings::MqttSettings;
 
 pub use self::placeholders::Placeholders;
 
@@ -110,36 +109,6 @@ impl Clients {
                 .all(|template| is_filled(template, wildcards))
     }
 
-    /// The effective topic after rewriting and mounting.
-    ///
-    /// # Errors
-    ///
-    /// [`ReasonCode::TopicNameInvalid`] if the result is not a valid topic, and
-    /// [`ReasonCode::NotAuthorized`] if only the broker may publish there.
-    pub(crate) fn effective_topic<'t>(
-        &self,
-        key: SessionKey,
-        topic: TopicRef<'t>,
-        action: RewriteAction,
-    ) -> Result<EffectiveTopic<'t>, ReasonCode> {
-        let mounted = |session: &Session| !session.mount().is_empty();
-        if !self.generations.has_rewrites() && !self.sessions.get(key).is_some_and(mounted) {
-            return Ok(EffectiveTopic::Borrowed(topic));
-        }
-        match self.name(key, topic.as_str(), action) {
-            Cow::Borrowed(_) => Ok(EffectiveTopic::Borrowed(topic)),
-            Cow::Owned(text) if text.starts_with("$SYS/") || self.rules.is_reserved(&text) => {
-                Err(ReasonCode::NotAuthorized)
-            }
-            Cow::Owned(text) => {
-                let named = TopicName::try_from(text.as_str());
-                named
-                    .map(EffectiveTopic::Owned)
-                    .map_err(|_| ReasonCode::TopicNameInvalid)
-            }
-        }
-    }
-
     /// Rewrites and mounts a session's topic or filter.
     pub(crate) fn name<'t>(
         &self,
@@ -184,73 +153,6 @@ pub(crate) fn rewrite_and_mount<'t>(
     Cow::Owned([prefix, mount, topic].concat())
 }
 
-/// The rewritten topic, or the original if no rule matches.
-pub(crate) fn rewritten<'t>(
-    rules: &[RewriteRule],
-    topic: &'t str,
-    action: RewriteAction,
-    names: (&str, &str),
-) -> Cow<'t, str> {
-    rewrite(rules, topic, action, names).map_or(Cow::Borrowed(topic), Cow::Owned)
-}
-
-/// Applies the last matching rule.
-fn rewrite(
-    rules: &[RewriteRule],
-    topic: &str,
-    action: RewriteAction,
-    (client, username): (&str, &str),
-) -> Option<String> {
-    let applies = |rule: &&RewriteRule| {
-        (rule.action == RewriteAction::All || rule.action == action) && covers(rule, topic)
-    };
-    rules.iter().rev().filter(applies).find_map(|rule| {
-        let groups = rule.pattern.captures(topic)?;
-        Some(expand(&rule.destination, &groups, client, username))
-    })
-}
-
-/// Whether a rule's source covers a topic; a filter is read as if its wildcards were levels.
-fn covers(rule: &RewriteRule, topic: &str) -> bool {
-    if let Ok(topic) = TopicRef::new(topic) {
-        return rule.source.as_ref().matches(topic);
-    }
-    let mut levels = topic.split('/');
-    for level in rule.source.as_ref().levels() {
-        match levels.next() {
-            _ if level == "#" => return true,
-            Some(name) if level == "+" || level == name => {}
-            _ => return false,
-        }
-    }
-    levels.next().is_none()
-}
-
-/// Puts `$1` and on, `${clientid}` and `${username}` into a destination.
-fn expand(template: &str, groups: &Captures<'_>, client: &str, username: &str) -> String {
-    let mut text = String::with_capacity(template.len());
-    let mut rest = template;
-    while let Some((before, after)) = rest.split_once('$') {
-        text.push_str(before);
-        let digits = after.bytes().take_while(u8::is_ascii_digit).count();
-        let (value, left) = if digits > 0 {
-            let group = after[..digits].parse().ok();
-            let group = group.and_then(|number| groups.get(number));
-            (group.map_or("", |group| group.as_str()), &after[digits..])
-        } else if let Some(left) = after.strip_prefix("{clientid}") {
-            (client, left)
-        } else if let Some(left) = after.strip_prefix("{username}") {
-            (username, left)
-        } else {
-            ("$", after)
-        };
-        text.push_str(value);
-        rest = left;
-    }
-    text.push_str(rest);
-    text
-}
-
 /// Splits off what is not part of the topic: `$share/<group>/`, `$queue/`, `$exclusive/`,
 /// `$delayed/<seconds>/`.
 pub(crate) fn split_prefix(text: &str) -> (&str, &str) {
@@ -272,48 +174,7 @@ pub(crate) fn is_within_limits(text: &str, mqtt: &MqttSettings) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use regex::Regex;
-    use wire_message::TopicFilter;
-
     use super::*;
-
-    fn rule(action: RewriteAction, source: &str, pattern: &str, destination: &str) -> RewriteRule {
-        RewriteRule {
-            action,
-            source: TopicFilter::try_from(source).expect("valid"),
-            pattern: Regex::new(pattern).expect("valid"),
-            destination: destination.into(),
-        }
-    }
-
-    #[test]
-    fn the_last_matching_rule_wins() {
-        let rules = [
-            rule(RewriteAction::All, "y/+/z/#", "^y/(.+)/z/(.+)$", "y/z/$2"),
-            rule(
-                RewriteAction::Publish,
-                "y/#",
-                "^y/(.+)/z/(.+)$",
-                "x/$1/${clientid}",
-            ),
-            rule(RewriteAction::Subscribe, "y/#", "^nothing$", "never"),
-        ];
-        let publish = rewrite(&rules, "y/a/z/b", RewriteAction::Publish, ("c", "u"));
-        assert_eq!(publish.as_deref(), Some("x/a/c"));
-        let subscribe = rewrite(&rules, "y/a/z/b", RewriteAction::Subscribe, ("c", "u"));
-        assert_eq!(subscribe.as_deref(), Some("y/z/b"));
-        assert_eq!(
-            rewrite(&rules, "n", RewriteAction::Publish, ("c", "u")),
-            None
-        );
-    }
-
-    #[test]
-    fn filters_are_rewritten_as_text() {
-        let rules = [rule(RewriteAction::All, "a/#", "^a/(.*)$", "b/$1")];
-        let rewritten = rewrite(&rules, "a/+/c", RewriteAction::Subscribe, ("", ""));
-        assert_eq!(rewritten.as_deref(), Some("b/+/c"));
-    }
 
     #[test]
     fn prefixes_stay_in_front() {
@@ -345,18 +206,5 @@ mod tests {
             nested.fill("${clientid}-${other}-$"),
             "${username}-${other}-$"
         );
-    }
-
-    #[test]
-    fn names_in_rewritten_topics_stand_for_themselves() {
-        let rules = [rule(
-            RewriteAction::All,
-            "a/#",
-            "^a/(.*)$",
-            "${clientid}/$1/$9$",
-        )];
-        let names = ("${username}$1", "+");
-        let rewritten = rewrite(&rules, "a/b", RewriteAction::All, names);
-        assert_eq!(rewritten.as_deref(), Some("${username}$1/b/$"));
     }
 }

@@ -12,7 +12,8 @@ use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::metrics::Discard;
 use crate::routing::{DeliveryOptions, Envelope};
-use crate::streams::{StreamReader, deletion_notice, delivery_of, gap_notice, tenant_of};
+use crate::rules::tenant_of;
+use crate::streams::{StreamReader, deletion_notice, delivery_of, gap_notice};
 
 impl Clients {
     /// Appends a message to the stream that subscribes under `index`, unless it is a duplicate.

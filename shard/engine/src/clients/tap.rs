@@ -9,13 +9,13 @@ use std::sync::Arc;
 use shard_rules::{Client, Event, EventKind, EventSet, HookContext};
 use shard_topics::{FilterId, FilterSet};
 use store_model::WallClock;
-use wire_message::{Instant, MessageRef, TopicRef};
+use wire_message::{Instant, MessageRef, Seed, Serial, TopicRef};
 
 use self::hooks::HookPoints;
 use crate::key::SessionKey;
 use crate::persistence::Journal;
 use crate::rng::Rng;
-use crate::rules::{Lineage, RuleEffects, RuleEntry, RuleRunner, RuleSet, sparkplug};
+use crate::rules::{Lineage, RewriteRule, RuleEffects, RuleEntry, RuleRunner, RuleSet, sparkplug};
 use crate::settings::ShardInfo;
 
 pub(crate) use self::events::{Dropped, EventClient};
@@ -134,14 +134,23 @@ impl Tap {
         self.is_sparkplug_aware && sparkplug::is_certificate(topic)
     }
 
-    /// When a message that arrives `now` counts as received; see [`RuleRunner::stamp`].
+    /// Whether a rule or a hook may read the ID of a message.
     #[inline]
-    pub(crate) fn stamp(&mut self, now: Instant) -> Instant {
-        if self.is_active() || self.hooks.publish {
-            self.state.runner.stamp(now)
-        } else {
-            now
-        }
+    pub(crate) fn reads_ids(&self) -> bool {
+        self.is_active() || self.hooks.publish
+    }
+
+    /// The serial number of a new message.
+    pub(crate) fn new_serial(&mut self) -> Serial {
+        self.state.runner.new_serial()
+    }
+
+    /// Makes dry runs apply these rewrite rules to republished messages.
+    pub(crate) fn follow_rewrites(&self, (rules, has_tenants): (&[RewriteRule], bool)) {
+        self.state
+            .set
+            .rewrite
+            .store(Arc::new((rules.to_vec(), has_tenants)));
     }
 
     /// Selects the rules for a topic; false if there are none.
@@ -263,12 +272,10 @@ pub(crate) fn describe<'a>(
     now: Instant,
 ) -> shard_rules::Message<'a> {
     let received_ms = clock.at(message.received_at).0;
-    // Ordered by time, and the same in all events of the message while it stays in memory.
-    let id = u128::from(received_ms) << 80
-        | u128::from(message.received_at.as_nanos() % 1_000_000) << 60
-        | u128::from(message.publisher.0 >> 4);
     shard_rules::Message {
-        id,
+        id: message
+            .id()
+            .unwrap_or_else(|| id_by_content(message, received_ms)),
         topic: message.topic.as_str(),
         payload: message.payload,
         qos: message.qos,
@@ -278,4 +285,13 @@ pub(crate) fn describe<'a>(
         expiry_interval_s: message.expiry.remaining_s(now),
         received_at_ms: received_ms.cast_signed(),
     }
+}
+
+/// The ID of a message without a serial number: it was published before any rule could read one, or is below `$SYS`.
+#[cold]
+fn id_by_content(message: &MessageRef<'_>, received_ms: u64) -> u128 {
+    let topic = message.topic.as_str().as_bytes();
+    let parts = [topic, message.properties, message.payload].into_iter();
+    let hash = parts.fold(received_ms, |hash, part| Seed(hash).hash(part));
+    message.publisher.message_id(hash)
 }

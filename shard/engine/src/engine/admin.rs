@@ -13,7 +13,7 @@ use wire_mqtt::{PacketId, ReasonCode};
 use super::Engine;
 use super::cluster::ShardEvent;
 use crate::access::{Grant, Granted, Permission};
-use crate::clients::{Authorized, Wait};
+use crate::clients::{API_CLIENT, Authorized, Wait};
 use crate::interface::{AclTrigger, ControlInput, ControlOutput, ControlRequestId, Outputs};
 use crate::key::ConnectionKey;
 use crate::metrics::Gauges;
@@ -74,14 +74,7 @@ impl Engine {
                 }
             }
             ControlInput::MemoryPressure(pressure) => self.clients.set_pressure(pressure),
-            ControlInput::Publish(message) => {
-                // The control plane's timestamp is from a different clock.
-                let message = MessageRef {
-                    received_at: now,
-                    ..Message::as_ref(&message)
-                };
-                self.event_handler().publish(Arc::new(message.to_message()));
-            }
+            ControlInput::Publish(message) => self.publish_for_control(&message, now),
             ControlInput::Release(releases) => {
                 self.shard_event(ShardEvent::Released(releases), now, out);
             }
@@ -95,6 +88,27 @@ impl Engine {
             ControlInput::Streams(definitions) => self.declare_streams(&definitions, now, out),
             ControlInput::Trace(targets) => self.trace_handler().set_targets(targets),
             ControlInput::Report(id) => self.report(id, out),
+        }
+    }
+
+    /// Publishes a `$SYS` message, or that of a plugin which runs outside of the shards.
+    fn publish_for_control(&mut self, message: &Message, now: Instant) {
+        // The control plane's timestamp is from a different clock.
+        let message = MessageRef {
+            received_at: now,
+            ..message.as_ref()
+        };
+        let admitted = if message.topic.as_str().starts_with("$SYS/") {
+            Ok(None)
+        } else {
+            self.clients.admit_message(API_CLIENT, &message)
+        };
+        match admitted {
+            Ok(changed) => {
+                let message = changed.unwrap_or_else(|| Arc::new(message.to_message()));
+                self.event_handler().publish(message);
+            }
+            Err(_) => self.clients.counters.messages_dropped += 1,
         }
     }
 

@@ -5,12 +5,14 @@
 mod purge;
 mod recheck;
 
+use std::borrow::Cow;
+
 use wire_message::{ClientId, FilterTarget, Qos, TopicRef};
 use wire_mqtt::{Connect, Publish, ReasonCode, Subscribe};
 
 use super::admin::Tracer;
 use crate::access::{AclAction, AclRequest, DecisionCounts, Granted, Permission, Principal};
-use crate::clients::{Authorization, Clients, Wait, rewritten, split_prefix};
+use crate::clients::{Authorization, Clients, Wait, rewrite_and_mount, split_prefix};
 use crate::interface::{
     AclTrigger, ControlOutput, DeniedAction, DenyReason, Outputs, OwnedPrincipal,
 };
@@ -194,8 +196,9 @@ impl AclHandler<'_> {
         };
         let settings = self.clients.settings_at(key).clone();
         let names = (client.as_str(), connect.username.unwrap_or(""));
-        let (_, topic) = split_prefix(will.topic.as_str());
-        let mut topic = rewritten(&settings.rewrite, topic, RewriteAction::Publish, names);
+        let (text, action) = (will.topic.as_str(), RewriteAction::Publish);
+        let named = rewrite_and_mount(&settings.rewrite, "", text, action, names);
+        let mut topic = Cow::Borrowed(split_prefix(&named).1);
         if settings.acl_sees_mountpoint {
             let identity = self.clients.identity(key, connect, (client, granted));
             topic.to_mut().insert_str(0, &identity.mount);

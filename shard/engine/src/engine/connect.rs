@@ -28,10 +28,11 @@ use self::accept::{Accepted, success_properties};
 use self::first_bytes::claimed_client_id;
 use self::normalize::normalized;
 use super::Engine;
+use super::publish::split_delay;
 use super::receive::Step;
 use crate::access::{Granted, TransportInfo};
 use crate::admission::RETRY_AFTER;
-use crate::clients::{Clients, is_within_limits, limit, reference};
+use crate::clients::{Clients, limit, reference};
 use crate::interface::{Cause, DenyReason, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::metrics::RefusalCause;
@@ -241,12 +242,11 @@ impl Engine {
         let Some(will) = &connect.will else {
             return Ok(());
         };
-        let mqtt = &self.clients.settings.mqtt;
-        let topic = will.topic.as_str();
-        if topic.starts_with("$SYS/") || self.clients.rules.is_reserved(topic) {
-            return Err((will, ReasonCode::NotAuthorized));
-        }
-        if !is_within_limits(topic, mqtt) {
+        let checked = self.clients.check_topic(will.topic.as_str());
+        checked.map_err(|reason| (will, reason))?;
+        let now = self.info.clock.at(self.clients.now);
+        if self.is_delayed_topic(will.topic) && split_delay(&self.clients, will.topic, now).is_err()
+        {
             return Err((will, ReasonCode::TopicNameInvalid));
         }
         Ok(())

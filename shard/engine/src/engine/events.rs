@@ -11,7 +11,7 @@ use shard_session::Negotiated;
 use shard_topics::{Subscription, SubscriptionId};
 use store_model::{ClientSession, StoredSession};
 use wire_message::{
-    Expiry, FilterRef, FilterTarget, Message, MessageRef, PublisherId, Qos, TopicRef,
+    Expiry, FilterRef, FilterTarget, Message, MessageRef, Provenance, PublisherId, Qos, TopicRef,
 };
 use wire_mqtt::{Connect, DisconnectProperties, SubscribeProperties, UserProperties};
 
@@ -398,6 +398,7 @@ fn broker_message(topic: TopicRef<'_>, payload: &[u8], now: wire_message::Instan
         expiry: Expiry::NEVER,
         received_at: now,
         publisher: PublisherId::BROKER,
+        provenance: Provenance::NONE,
     };
     message.to_message()
 }

@@ -26,22 +26,20 @@ mod sources;
 use core::num::NonZeroU16;
 
 use shard_session::InboundOutcome;
-use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{Expiry, Instant, MessageRef, Provenance, PublisherId, Qos, Serial, TopicRef};
 use wire_mqtt::{PayloadFormat, Publish, ReasonCode};
 
 use super::Engine;
 use super::receive::Step;
-use crate::clients::{EffectiveTopic, is_within_limits, limit};
+use crate::clients::{Author, EffectiveTopic, is_within_limits, limit};
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
 
-use crate::settings::RewriteAction;
-
 pub(crate) use self::assignment::{Assignment, add_header, split_header};
 pub(crate) use self::backpressure::{BackpressureHandler, Shedding};
 pub(crate) use self::broadcast::{BroadcastHandler, Broadcasts};
-pub(crate) use self::delayed::{DelayError, Delayed, DelayedHandler};
+pub(crate) use self::delayed::{DelayError, Delayed, DelayedHandler, split_delay};
 pub(crate) use self::group_backlog::{BacklogHandler, GroupBacklog};
 pub(crate) use self::internal::{InternalPublishes, RetainHandler};
 pub(crate) use self::outbox::{OutboxRecord, OutboxWriter};
@@ -175,9 +173,7 @@ impl Engine {
     ) -> Result<EffectiveTopic<'t>, Step> {
         let checked = self.check_publish(key, publish, topic);
         let effective = checked.and_then(|()| {
-            let effective = self
-                .clients
-                .effective_topic(session, topic, RewriteAction::Publish);
+            let effective = self.clients.effective_topic(Author::Client(session), topic);
             effective.map_err(Fault::Refuse)
         });
         match effective {
@@ -225,13 +221,22 @@ impl Engine {
             return step;
         }
         let mut scratch = Vec::new();
-        let message = self.message_of(session, publish, effective.as_ref(), &mut scratch, now);
+        let serial = self.clients.serial_of_packet(key);
+        let message = MessageRef {
+            provenance: serial.as_ref().map_or(Provenance::NONE, Serial::provenance),
+            ..self.message_of(session, publish, effective.as_ref(), &mut scratch, now)
+        };
         let step = self.publish_allowed((key, session), publish, (message, is_repeated), now, out);
         // A parked packet is counted on its retry.
         if step == Step::Done {
             self.clients.counters.count_decisions(decision_counts);
             self.clients
                 .raise_authorization(session, check, (&authorization, decision_counts));
+        } else if step == Step::Parked
+            && serial.is_some()
+            && let Some(connection) = self.clients.connections.get_mut(key)
+        {
+            connection.pending_mut().serial = serial;
         }
         step
     }
@@ -239,7 +244,7 @@ impl Engine {
     /// Builds the message of a PUBLISH. Its properties may be encoded into `scratch`.
     #[inline]
     fn message_of<'m>(
-        &mut self,
+        &self,
         key: SessionKey,
         publish: &Publish<'m>,
         topic: TopicRef<'m>,
@@ -255,7 +260,8 @@ impl Engine {
             retain: publish.retain,
             expiry: self.expiry(publish, now),
             publisher: session.map_or(PublisherId::BROKER, |session| session.publisher),
-            received_at: self.clients.rules.stamp(now),
+            received_at: now,
+            provenance: Provenance::NONE,
         }
     }
 
@@ -307,14 +313,9 @@ impl Engine {
         if publish.retain && !mqtt.connect.retain_available {
             return Err(Fault::Disconnect(ReasonCode::RetainNotSupported));
         }
-        let text = topic.as_str();
-        // Only the broker publishes under `$SYS` and `$sparkplug/certificates`.
-        if text.starts_with("$SYS/") || self.clients.rules.is_reserved(text) {
-            return Err(Fault::Refuse(ReasonCode::NotAuthorized));
-        }
-        if !is_within_limits(text, &self.clients.settings.mqtt) {
-            return Err(Fault::Refuse(ReasonCode::TopicNameInvalid));
-        }
+        self.clients
+            .check_topic(topic.as_str())
+            .map_err(Fault::Refuse)?;
         let text_payload = publish.properties.payload_format == Some(PayloadFormat::Text);
         if mqtt.payload_format_validated
             && text_payload

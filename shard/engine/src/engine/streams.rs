@@ -42,6 +42,7 @@ impl Engine {
             return;
         }
         self.clients.streams.catalog = Catalog::new(definitions, self.info.seed);
+        self.update_tapped_topics();
         self.reconcile_streams(out);
         self.convert_groups(false, out);
         self.watch_full_queues(out);

@@ -12,7 +12,7 @@ use core::time::Duration;
 use cluster_link::PeerSet;
 use shard_topics::{BranchQuery, Branches};
 use store_model::{Answer, ClientSession, Read, WallClock};
-use wire_message::{ClientId, Qos, TopicFilter, TopicName};
+use wire_message::{ClientId, Qos, Serial, TopicFilter, TopicName};
 use wire_mqtt::ReasonCode;
 
 use super::activity::{ActivityPage, ActivityQuery};
@@ -142,6 +142,8 @@ pub enum AdminReply {
     Branches(Branches),
     /// The number of leading messages accepted. The next could not be delayed.
     DelayRefused(usize),
+    /// The number of leading messages accepted. The effective topic of the next is invalid or reserved.
+    TopicRefused(usize),
     /// The result for each message that the shard owns, by its index.
     RetainedCopied(Vec<(usize, Result<(), NotRetained>)>),
     /// The outcome, and the filters that were refused.
@@ -270,4 +272,6 @@ pub struct PublishRequest {
     pub retain: bool,
     /// The Message Expiry Interval in seconds.
     pub expiry_s: Option<u32>,
+    /// Its serial number, which makes its ID with [`wire_message::PublisherId::BROKER`].
+    pub serial: Serial,
 }

@@ -3,7 +3,7 @@
 //! A *simple publish* is one that the fast path forwards undecoded. A *plain* packet also has neither RETAIN nor properties.
 
 use cluster_link::link::PacketsPayload;
-use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef, append};
+use wire_message::{Expiry, Instant, MessageRef, Provenance, PublisherId, Qos, TopicRef, append};
 use wire_mqtt::{RawPublish, Version};
 
 use super::GroupPick;
@@ -235,6 +235,7 @@ pub(crate) fn simple_message<'a>(
         expiry: Expiry::after(interval_s, received_at),
         received_at,
         publisher,
+        provenance: Provenance::NONE,
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use shard_rules::{HookMessage, Notification, Republished};
 use store_model::{Append, Number};
-use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId};
+use wire_message::{Expiry, Instant, Message, MessageRef, Provenance, PublisherId};
 
 use super::lineage::Lineage;
 use super::set::RuleSet;
@@ -108,7 +108,7 @@ impl RuleEffects {
 
     /// Adds a message that rules skip: that of a fallback action.
     pub fn republish_directly(&mut self, message: &Republished<'_>) {
-        let message = to_message(message, REPUBLISHED, Instant::ZERO);
+        let message = to_message(message, (REPUBLISHED, Provenance::NONE), Instant::ZERO);
         self.republications.push_back(Republication {
             message,
             origin: None,
@@ -129,7 +129,7 @@ impl RuleEffects {
             retain: message.retain,
             expiry_interval_s: None,
         };
-        let message = to_message(&message, FROM_MESSAGE_EVENT, now);
+        let message = to_message(&message, (FROM_MESSAGE_EVENT, Provenance::NONE), now);
         self.used = (messages + 1, bytes + message.cost_bytes());
         let lineage = Lineage {
             is_from_message_event: true,
@@ -143,7 +143,7 @@ impl RuleEffects {
 
 pub(super) fn to_message(
     message: &Republished<'_>,
-    publisher: PublisherId,
+    (publisher, provenance): (PublisherId, Provenance<'_>),
     now: Instant,
 ) -> Arc<Message> {
     let message = MessageRef {
@@ -155,6 +155,7 @@ pub(super) fn to_message(
         expiry: Expiry::after(message.expiry_interval_s, now),
         received_at: now,
         publisher,
+        provenance,
     };
     Arc::new(message.to_message())
 }

@@ -9,7 +9,7 @@ use shard_rules::{
     Environment, Evaluation, Event, EventKind, Hook, HookContext, Output, Republish, Scratch,
 };
 use store_model::{Append, DiskPressure, UnixMillis};
-use wire_message::Instant;
+use wire_message::{Instant, Seed, Serial};
 
 use self::failure::{Failure, RuleFailure};
 use super::counters::RuleCount;
@@ -41,7 +41,8 @@ struct State {
     now_ns: i64,
     /// Always zero outside of a shard.
     now: Instant,
-    last_stamp: Instant,
+    /// It starts at a random value, so that threads, nodes and restarts need no coordination.
+    last_serial: u64,
     is_store_behind: bool,
     pressure: DiskPressure,
     /// What earlier runs have done, while a dead letter is replayed.
@@ -79,6 +80,7 @@ impl RuleRunner {
             scratch: Scratch::new(seed),
             state: State {
                 slot,
+                last_serial: Seed(0).hash(&seed),
                 ..State::default()
             },
         }
@@ -116,9 +118,9 @@ impl RuleRunner {
         self.state.is_lenient = is_lenient;
     }
 
-    /// A time close to `now` that no other message of this thread has. It makes the column `id` unique.
-    pub(crate) fn stamp(&mut self, now: Instant) -> Instant {
-        self.state.stamp(now)
+    /// The serial number of a new message.
+    pub(crate) const fn new_serial(&mut self) -> Serial {
+        self.state.new_serial()
     }
 
     /// Passes `event` to a hook.
@@ -202,9 +204,9 @@ impl State {
         }
     }
 
-    fn stamp(&mut self, now: Instant) -> Instant {
-        self.last_stamp = now.max(Instant::from_nanos(self.last_stamp.as_nanos() + 1));
-        self.last_stamp
+    const fn new_serial(&mut self) -> Serial {
+        self.last_serial = self.last_serial.wrapping_add(1);
+        Serial::new(self.last_serial)
     }
 
     fn start_second(&mut self) {
@@ -399,7 +401,8 @@ impl Run<'_> {
         } else {
             REPUBLISHED
         };
-        let message = to_message(&message, publisher, self.state.stamp(self.state.now));
+        let serial = self.state.new_serial();
+        let message = to_message(&message, (publisher, serial.provenance()), self.state.now);
         self.effects.used = (messages + 1, bytes + message.cost_bytes());
         let origin = (!is_direct).then(|| (Arc::clone(&self.entry.id), lineage));
         self.effects

@@ -4,12 +4,14 @@ use core::net::SocketAddr;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use shard_rules::{Environment, EventKind, EventSet, Formats, Hook, Republish, Rule, Variables};
 use shard_topics::FilterSet;
 use wire_message::Seed;
 
 use super::counters::{BufferLevel, RuleCounters};
 use super::publishers::Publishers;
+use super::rewrite::RewriteRule;
 use super::topic_limits::TopicLimits;
 use crate::limits::BUFFER_RESERVE_BYTES_MIN;
 
@@ -193,6 +195,9 @@ pub struct RuleSet {
     pub(crate) hook_events: EventSet,
     /// Present if a rule selects delivery events.
     pub(crate) publishers: Option<Publishers>,
+    /// The shards' rewrite rules and whether tenants are isolated, so that a dry run on any thread follows
+    /// republished messages to their effective topics.
+    pub(crate) rewrite: ArcSwap<(Vec<RewriteRule>, bool)>,
     /// Indexed by [`EventKind`].
     by_event: Vec<Vec<u32>>,
     /// The distinct buffers that refuse publishes when they are full.
@@ -245,6 +250,7 @@ impl RuleSet {
             events,
             hook_events,
             publishers: needs_publishers.then(Publishers::new),
+            rewrite: ArcSwap::default(),
             by_event,
         }
     }

@@ -38,7 +38,8 @@ impl TopicLimits {
 
     fn refusal_of_prefix(self, mut topic: &str) -> Option<&'static str> {
         if self.has_delayed && topic.starts_with("$delayed/") {
-            let Some((_, target)) = split_delayed(topic) else {
+            let parts = split_delayed(topic).filter(|it| !it.1.as_str().starts_with("$delayed/"));
+            let Some((_, target)) = parts else {
                 return Some("the topic is not `$delayed/<seconds>/<topic>`");
             };
             topic = target.as_str();

@@ -1,10 +1,9 @@
-//! Settings for retained and delayed messages, shared subscriptions, events, auto-subscribe and topic rewrite.
+//! Settings for retained and delayed messages, shared subscriptions, events and auto-subscribe.
 
 use core::time::Duration;
 
-use regex::Regex;
 use shard_topics::{RetainHandling, Strategy, Subscription};
-use wire_message::{Qos, TopicFilter};
+use wire_message::Qos;
 
 /// Retained messages; the limits are those of one shard, which holds its share of the topics. A PUBLISH that
 /// exceeds one of them is refused, and its topic keeps its value.
@@ -136,28 +135,4 @@ impl AutoSubscription {
             identifier: None,
         }
     }
-}
-
-/// What a rewrite rule applies to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RewriteAction {
-    /// PUBLISH, SUBSCRIBE and UNSUBSCRIBE.
-    All,
-    /// PUBLISH.
-    Publish,
-    /// SUBSCRIBE and UNSUBSCRIBE.
-    Subscribe,
-}
-
-/// A topic rewrite rule.
-#[derive(Clone, Debug)]
-pub struct RewriteRule {
-    /// What it applies to.
-    pub action: RewriteAction,
-    /// Topics (or filters, read as text) that it applies to.
-    pub source: TopicFilter,
-    /// Must match the topic; its groups are `$1` and on in `destination`.
-    pub pattern: Regex,
-    /// The new topic, with `$1` and on, `${clientid}` and `${username}`.
-    pub destination: Box<str>,
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shard_topics::group_hash;
+use shard_topics::{FilterSet, group_hash};
 use store_model::{StreamPosition, StreamStart, UnixMillis};
 use wire_message::{FilterRef, FilterTarget, Seed};
 
@@ -25,6 +25,8 @@ pub(crate) struct Catalog {
     by_name: BTreeMap<Arc<str>, Arc<StreamDefinition>>,
     /// The queues, by the hash of the shared subscription with their name and filter.
     queues: BTreeMap<u64, Arc<str>>,
+    /// The filters of all streams and queues; `None` if there are none.
+    topics: Option<Arc<FilterSet>>,
 }
 
 impl Catalog {
@@ -34,12 +36,23 @@ impl Catalog {
             .filter_map(StreamDefinition::dead_letters);
         let all = definitions.iter().cloned().chain(dead_letters);
         let queues = definitions.iter().filter(|it| it.queue.is_some());
+        let mut topics = FilterSet::default();
+        for definition in definitions {
+            topics.insert(definition.filter.as_ref(), 0);
+        }
         Self {
+            topics: (!topics.is_empty()).then(|| Arc::new(topics)),
             by_name: all.map(|it| (Arc::clone(&it.name), Arc::new(it))).collect(),
             queues: queues
                 .map(|it| (hash_of(it, seed), Arc::clone(&it.name)))
                 .collect(),
         }
+    }
+
+    /// The topics that any stream or queue stores.
+    #[inline]
+    pub(crate) const fn topics(&self) -> Option<&Arc<FilterSet>> {
+        self.topics.as_ref()
     }
 
     /// The queue that has the name and filter of a shared subscription.

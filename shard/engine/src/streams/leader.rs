@@ -12,13 +12,14 @@ use super::full::is_full;
 use super::indexer::Indexer;
 use super::lifecycle::{Lifecycle, Resume};
 use super::limits::{APPENDS_MAX, TRIM_STEP_MIN};
-use super::properties::{dead_letter, has_key, key_hash, tenant_of};
+use super::properties::{dead_letter, has_key, key_hash};
 use super::queue::Queue;
 use super::requests::Requests;
 use super::{Log, Replies, Requester};
 use crate::interface::{Fetch, StreamBody, StreamCommand, StreamStats};
 use crate::metrics::Discard;
 use crate::persistence::Persistence;
+use crate::rules::tenant_of;
 use crate::settings::{StreamDefinition, dead_letter_owner};
 
 #[derive(Debug)]

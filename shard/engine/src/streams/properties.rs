@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use store_model::{MessageKey, StreamRecord};
-use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, Seed, TopicRef};
+use wire_message::{
+    Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, Seed, TopicRef,
+};
 
 const PAYLOAD_FORMAT: u8 = 0x01;
 const USER_PROPERTY: u8 = 0x26;
@@ -68,11 +70,6 @@ pub(super) fn dead_letter(
     own_message(topic, record.message.payload(), &properties, now)
 }
 
-/// The tenant that a topic, filter or mount point lies below, if tenants are isolated.
-pub(crate) fn tenant_of(topic: &str) -> Option<&str> {
-    Some(topic.strip_prefix("tenants/")?.split_once('/')?.0)
-}
-
 /// Tells a reader that retention has overtaken it, or that offsets are used again. `skipped` is `None` if the reader
 /// must not learn the number.
 pub(crate) fn gap_notice(
@@ -116,6 +113,7 @@ fn own_message(
         expiry: Expiry::NEVER,
         received_at: now,
         publisher: PublisherId::BROKER,
+        provenance: Provenance::NONE,
     };
     Arc::new(message.to_message())
 }

@@ -243,6 +243,25 @@ fn the_acl_sees_rewritten_topics() {
     assert!(broker.take(will)[0].contains("NotAuthorized"));
 }
 
+#[test]
+fn the_acl_sees_the_topic_of_a_will_that_is_rewritten_into_a_delayed_one() {
+    let rule = RewriteRule {
+        action: RewriteAction::All,
+        source: TopicFilter::try_from("later/#").expect("valid"),
+        pattern: Regex::new("^later/(.*)$").expect("valid"),
+        destination: "$delayed/5/$1".into(),
+    };
+    let settings = Settings {
+        rewrite: vec![rule],
+        ..denying(&["no"])
+    };
+    let mut broker = Broker::with(settings, 1);
+    for (topic, is_denied) in [("later/no", true), ("later/yes", false)] {
+        let client = broker.connect(&with_will("w", topic));
+        assert_eq!(broker.take(client)[0].contains("NotAuthorized"), is_denied);
+    }
+}
+
 pub(crate) fn with_will<'a>(client: &'a str, text: &'a str) -> Connect<'a> {
     let mut connect = Connect::new(Version::V5, client);
     connect.will = Some(plain_will(text, b"gone", Qos::AtMostOnce));

@@ -12,7 +12,7 @@ use shard_engine::{
 use shard_topics::Subscription;
 use store_model::limits::PENDING_READS_MAX;
 use store_model::{Number, Read};
-use wire_message::{Qos, TopicFilter, TopicName};
+use wire_message::{Qos, Serial, TopicFilter, TopicName};
 use wire_mqtt::{Connect, ConnectProperties, FilterRequest, Packet, ReasonCode, Version};
 
 use super::clients::{plain_will, subscribe_packet};
@@ -325,6 +325,7 @@ fn an_api_publish_reaches_all_shards_and_expires() {
         qos: Qos::AtMostOnce,
         retain: true,
         expiry_s: Some(10),
+        serial: Serial::new(1),
     };
     let published = admin_query(&mut broker, 0, AdminQuery::Publish(vec![request; 2]));
     assert_eq!(published, AdminReply::Published(2));

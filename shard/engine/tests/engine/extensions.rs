@@ -10,7 +10,7 @@ use shard_engine::{
     RewriteAction, RewriteRule, Settings,
 };
 use shard_topics::{RetainHandling, Strategy, TopicKey};
-use wire_message::{Expiry, MessageRef, PublisherId, Qos, TopicFilter};
+use wire_message::{Expiry, MessageRef, Provenance, PublisherId, Qos, TopicFilter};
 use wire_mqtt::{Connect, Version};
 
 use super::clients::{settings_with_listener, topic};
@@ -228,6 +228,7 @@ fn internal_publishes_beyond_the_queue_limit_are_dropped_and_counted() {
         expiry: Expiry::NEVER,
         received_at: broker.now,
         publisher: PublisherId(1),
+        provenance: Provenance::NONE,
     };
     let message = Arc::new(message.to_message());
     // The route query stays unanswered during this call.

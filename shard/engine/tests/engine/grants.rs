@@ -12,7 +12,7 @@ use shard_engine::{
 use shard_session::Rate;
 use shard_topics::RetainHandling;
 use store_model::UnixMillis;
-use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicFilter};
+use wire_message::{Expiry, Instant, MessageRef, Provenance, PublisherId, Qos, TopicFilter};
 use wire_mqtt::{Connect, ReasonCode, Version};
 
 use super::acl::{change, denying};
@@ -137,6 +137,7 @@ fn a_grant_can_set_the_user_name() {
                 expiry: Expiry::NEVER,
                 received_at: broker.now,
                 publisher: PublisherId(0),
+                provenance: Provenance::NONE,
             };
             let message = ControlInput::Publish(Arc::new(message.to_message()));
             broker.control_input(0, message);

@@ -1,7 +1,7 @@
 //! Messages from publishers to subscribers.
 
 use shard_engine::{ControlInput, Input};
-use wire_message::{Expiry, MessageRef, PublisherId, Qos};
+use wire_message::{Expiry, MessageRef, Provenance, PublisherId, Qos};
 use wire_mqtt::{FilterRequest, Packet, Publish, Version};
 
 use super::clients::{expiring, id, publish_packet, subscribe_packet, topic};
@@ -206,6 +206,7 @@ fn internal_publishes_keep_their_order_when_filters_are_cached_during_a_query() 
                 expiry: Expiry::NEVER,
                 received_at: broker.now,
                 publisher: PublisherId::BROKER,
+                provenance: Provenance::NONE,
             };
             let publish = ControlInput::Publish(message.to_message().into());
             broker.input(shard, Input::Control(Box::new(publish)));

@@ -3,15 +3,16 @@
 use core::time::Duration;
 use std::sync::Arc;
 
+use regex::Regex;
 use shard_engine::limits::{RULE_DEPTH_MAX, RULE_JOB_MESSAGES_MAX};
 use shard_engine::{
     AdminQuery, AdminReply, BufferTarget, ControlInput, ControlOutput, ControlRequestId, Lineage,
-    PublishRequest, RuleAction, RuleCount, RuleEffects, RuleEntry, RuleMode, RuleOptions,
-    RuleReport, RuleRunner, RuleSet, Settings,
+    PublishRequest, RewriteAction, RewriteRule, RuleAction, RuleCount, RuleEffects, RuleEntry,
+    RuleMode, RuleOptions, RuleReport, RuleRunner, RuleSet, Settings,
 };
 use shard_rules::Event;
 use store_memory::Disk;
-use wire_message::{Qos, TopicName};
+use wire_message::{Qos, Serial, TopicFilter, TopicName};
 use wire_mqtt::{ReasonCode, Version};
 
 use super::admin_queries::admin_query;
@@ -58,6 +59,30 @@ fn a_full_buffer_at_the_end_of_a_chain_refuses_the_publish() {
 }
 
 #[test]
+fn a_full_buffer_behind_a_rewritten_topic_refuses_the_publish() {
+    let rewrite = vec![RewriteRule {
+        action: RewriteAction::All,
+        source: TopicFilter::try_from("old").expect("valid"),
+        pattern: Regex::new("old").expect("valid"),
+        destination: "clean".into(),
+    }];
+    let settings = Settings {
+        rewrite,
+        ..Settings::default()
+    };
+    let (mut broker, (last, target)) = (Broker::with(settings, 1), blocked());
+    let actions = [republish("old", "${payload}", "0")];
+    let first = rule("first", r#"SELECT payload FROM "raw""#, actions);
+    install(&mut broker, &[&first, &last]);
+    let publisher = broker.client(Version::V5, "p");
+    broker.publish(publisher, "raw", "refused", Qos::AtLeastOnce);
+    assert_eq!(acks(&mut broker, publisher), [ReasonCode::QuotaExceeded]);
+    target.level.remove(0, 1000);
+    broker.publish(publisher, "raw", "kept", Qos::AtLeastOnce);
+    assert_eq!((target.level.entries(), target.level.dropped()), (1, 0));
+}
+
+#[test]
 fn a_full_buffer_refuses_a_message_of_the_api() {
     let (mut broker, (last, target)) = (Broker::new(), blocked());
     install(&mut broker, &[&last]);
@@ -68,6 +93,7 @@ fn a_full_buffer_refuses_a_message_of_the_api() {
         qos: Qos::AtLeastOnce,
         retain: false,
         expiry_s: None,
+        serial: Serial::new(1),
     });
     let reply = admin_query(&mut broker, 0, AdminQuery::Publish(requests.into()));
     assert_eq!(reply, AdminReply::BufferFull(1, "a".into()));

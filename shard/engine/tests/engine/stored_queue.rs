@@ -9,7 +9,7 @@ use shard_engine::{ControlInput, Input, Settings};
 use shard_session::Priorities;
 use store_memory::{Disk, FaultPlan};
 use store_model::{Answer, Event, RequestId};
-use wire_message::{Expiry, MessageRef, PublisherId, Qos, ShardId};
+use wire_message::{Expiry, MessageRef, Provenance, PublisherId, Qos, ShardId};
 use wire_mqtt::{Connect, Packet, Publish, Version};
 
 use super::clients::{id, persistent, publish_packet, topic};
@@ -255,6 +255,7 @@ fn a_priority_message_during_session_load_goes_first() {
         expiry: Expiry::NEVER,
         received_at: broker.now,
         publisher: PublisherId(0),
+        provenance: Provenance::NONE,
     };
     let message = ControlInput::Publish(Arc::new(message.to_message()));
     // The message arrives after the queue is loaded and before CONNECT is retried.

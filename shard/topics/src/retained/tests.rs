@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
-use wire_message::{Expiry, MessageRef, PublisherId, Qos};
+use wire_message::{Expiry, MessageRef, Provenance, PublisherId, Qos};
 
 use super::*;
 
@@ -30,6 +30,7 @@ fn message(text: &str, payload: &[u8], expires_s: Option<u32>) -> Arc<Message> {
         expiry: Expiry::after(expires_s, Instant::ZERO),
         received_at: Instant::ZERO,
         publisher: PublisherId::BROKER,
+        provenance: Provenance::NONE,
     };
     Arc::new(parts.to_message())
 }

@@ -11,7 +11,7 @@ use store_model::{
     UnixMillis, WallClock, Writer,
 };
 use wire_message::{
-    ClientId, Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef,
+    ClientId, Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, ShardId, TopicRef,
 };
 use wire_mqtt::PacketId;
 
@@ -25,6 +25,7 @@ fn message(topic: &str) -> Arc<Message> {
         expiry: Expiry::NEVER,
         received_at: Instant::ZERO,
         publisher: PublisherId(1),
+        provenance: Provenance::NONE,
     };
     Arc::new(message.to_message())
 }

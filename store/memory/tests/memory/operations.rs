@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use store_model::{ClientSession, Enqueue, Number, Operation, PutSession, Queued, SessionKind};
-use wire_message::{ClientId, Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{
+    ClientId, Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, TopicRef,
+};
 
 pub(crate) fn message(topic: &str, payload: &[u8]) -> Arc<Message> {
     let message = MessageRef {
@@ -15,6 +17,7 @@ pub(crate) fn message(topic: &str, payload: &[u8]) -> Arc<Message> {
         expiry: Expiry::NEVER,
         received_at: Instant::ZERO,
         publisher: PublisherId(1),
+        provenance: Provenance::NONE,
     };
     Arc::new(message.to_message())
 }

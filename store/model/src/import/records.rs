@@ -69,7 +69,9 @@ impl StoredEntry {
 mod tests {
     use std::sync::Arc;
 
-    use wire_message::{ClientId, Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
+    use wire_message::{
+        ClientId, Expiry, Instant, MessageRef, Provenance, PublisherId, Qos, TopicRef,
+    };
 
     use super::*;
     use crate::{
@@ -89,6 +91,7 @@ mod tests {
             expiry: Expiry::NEVER,
             received_at: Instant::from_secs(1),
             publisher: PublisherId(7),
+            provenance: Provenance::NONE,
         };
         message.to_message()
     }

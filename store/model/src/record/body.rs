@@ -1,8 +1,13 @@
 //! The message record.
+//!
+//! A message's [`Provenance`] lies between the bytes of its topic and those of its properties, where no pointer of the archive
+//! leads. So a message without one takes no additional room, and a release that does not know it reads the same record.
 
-use rkyv::with::InlineAsBox;
-use rkyv::{Archive, Serialize};
-use wire_message::{MessageRef, PublisherId, Qos, TopicRef};
+use rkyv::rancor::Fallible;
+use rkyv::ser::Writer;
+use rkyv::with::{ArchiveWith, InlineAsBox, SerializeWith};
+use rkyv::{Archive, Place, Serialize};
+use wire_message::{MessageRef, Provenance, PublisherId, Qos, TopicRef};
 
 use super::{RecordError, archive, open};
 use crate::{LwwTimestamp, UnixMillis, WallClock};
@@ -27,6 +32,8 @@ pub struct Body<'a> {
     pub received_at: UnixMillis,
     /// The publisher.
     pub publisher: PublisherId,
+    /// See [`MessageRef::provenance`].
+    pub provenance: Provenance<'a>,
 }
 
 /// The archive, version 1.
@@ -34,6 +41,8 @@ pub struct Body<'a> {
 pub(super) struct BodyV1<'a> {
     #[rkyv(with = InlineAsBox)]
     topic: &'a str,
+    #[rkyv(with = Gap)]
+    provenance: &'a [u8],
     #[rkyv(with = InlineAsBox)]
     properties: &'a [u8],
     #[rkyv(with = InlineAsBox)]
@@ -43,6 +52,26 @@ pub(super) struct BodyV1<'a> {
     publisher: u64,
     /// Quality of service in bits 0 and 1, RETAIN in bit 2.
     flags: u8,
+}
+
+/// Writes bytes after the data of the previous field, and nothing into the archived struct.
+pub(super) struct Gap;
+
+impl ArchiveWith<&[u8]> for Gap {
+    type Archived = ();
+    type Resolver = ();
+
+    fn resolve_with(_: &&[u8], (): (), _: Place<()>) {}
+}
+
+impl<S: Fallible + Writer + ?Sized> SerializeWith<&[u8], S> for Gap {
+    #[inline]
+    fn serialize_with(bytes: &&[u8], serializer: &mut S) -> Result<(), S::Error> {
+        if bytes.is_empty() {
+            return Ok(());
+        }
+        serializer.write(bytes)
+    }
 }
 
 /// The archive, version 2: a replicated retained message.
@@ -66,6 +95,7 @@ impl<'a> Body<'a> {
             expires_at: clock.expires_at(message.expiry),
             received_at: clock.at(message.received_at),
             publisher: message.publisher,
+            provenance: message.provenance,
         }
     }
 
@@ -82,6 +112,7 @@ impl<'a> Body<'a> {
             expiry: clock.expiry(self.expires_at),
             received_at: clock.instant(self.received_at),
             publisher: self.publisher,
+            provenance: self.provenance,
         }
     }
 
@@ -96,7 +127,7 @@ impl<'a> Body<'a> {
     ///
     /// [`RecordError`].
     pub fn read(key: &[u8], value: &'a [u8]) -> Result<Self, RecordError> {
-        Self::from_archive(archive::read(key, value)?)
+        Self::from_archive(archive::read(key, value)?, value)
     }
 
     /// Like [`Self::write`], for a replicated retained message.
@@ -112,14 +143,14 @@ impl<'a> Body<'a> {
         value: &'a [u8],
     ) -> Result<(Self, Option<LwwTimestamp>), RecordError> {
         match open(key, value)? {
-            (1, bytes) => Ok((Self::from_archive(archive::access(bytes)?)?, None)),
+            (1, bytes) => Ok((Self::from_archive(archive::access(bytes)?, value)?, None)),
             (2, bytes) => {
                 let whole: &'a ArchivedStampedBodyV2<'a> = archive::access(bytes)?;
                 let stamp = LwwTimestamp {
                     time: whole.time.to_native(),
                     mark: whole.mark.to_native(),
                 };
-                Ok((Self::from_archive(&whole.body)?, Some(stamp)))
+                Ok((Self::from_archive(&whole.body, value)?, Some(stamp)))
             }
             (version, _) => Err(RecordError::Version { version }),
         }
@@ -128,6 +159,7 @@ impl<'a> Body<'a> {
     pub(super) fn to_archive(self) -> BodyV1<'a> {
         BodyV1 {
             topic: self.topic.as_str(),
+            provenance: self.provenance.as_bytes(),
             properties: self.properties,
             payload: self.payload,
             expires_at: UnixMillis::to_record(self.expires_at),
@@ -137,14 +169,22 @@ impl<'a> Body<'a> {
         }
     }
 
-    pub(super) fn from_archive(archive: &'a ArchivedBodyV1<'_>) -> Result<Self, RecordError> {
-        let topic = archive.topic.as_ref();
+    /// Reads an archive that is a part of the record `value`.
+    pub(super) fn from_archive(
+        archive: &'a ArchivedBodyV1<'_>,
+        value: &'a [u8],
+    ) -> Result<Self, RecordError> {
+        let (topic, properties): (&str, &[u8]) =
+            (archive.topic.as_ref(), archive.properties.as_ref());
+        let offset = |part: &[u8]| part.as_ptr().addr().wrapping_sub(value.as_ptr().addr());
+        let gap = value.get(offset(topic.as_bytes()) + topic.len()..offset(properties));
         let topic = TopicRef::new(topic).map_err(|_| RecordError::Meaning { what: "topic" })?;
         let (qos, retain) = read_flags(archive.flags)?;
         Ok(Self {
             topic,
             payload: archive.payload.as_ref(),
-            properties: archive.properties.as_ref(),
+            properties,
+            provenance: Provenance::new(gap.unwrap_or_default()),
             qos,
             retain,
             expires_at: UnixMillis::from_record(archive.expires_at.to_native()),

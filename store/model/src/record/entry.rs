@@ -8,7 +8,7 @@ use rkyv::{Archive, Serialize};
 use wire_message::Qos;
 use wire_mqtt::PacketId;
 
-use super::body::{ArchivedBodyV1, BodyV1, read_flags};
+use super::body::{BodyV1, read_flags};
 use super::{Body, RecordError, archive, open};
 
 /// One message for one session, of [`crate::Family::Queue`].
@@ -102,7 +102,7 @@ impl<'a> Entry<'a> {
             (SHARED, bytes) => Self::from_archive(archive::access(bytes)?, None),
             (WITH_BODY, bytes) => {
                 let whole: &ArchivedEntryWithBodyV1<'_> = archive::access(bytes)?;
-                Self::from_archive(&whole.entry, Some(&whole.body))
+                Self::from_archive(&whole.entry, Some(Body::from_archive(&whole.body, value)?))
             }
             (WITH_SHARE, bytes) => {
                 let whole: &ArchivedEntryWithShareV1<'_> = archive::access(bytes)?;
@@ -132,7 +132,7 @@ impl<'a> Entry<'a> {
 
     fn from_archive(
         entry: &ArchivedEntryV1<'_>,
-        body: Option<&'a ArchivedBodyV1<'_>>,
+        body: Option<Body<'a>>,
     ) -> Result<Self, RecordError> {
         let (qos, retain) = read_flags(entry.flags)?;
         let ids = entry.subscription_ids.iter().map(|id| id.to_native());
@@ -143,7 +143,7 @@ impl<'a> Entry<'a> {
             group: NonZeroU64::new(entry.group.to_native()),
             subscription_ids: ids.collect(),
             share_bytes: 0,
-            body: body.map(Body::from_archive).transpose()?,
+            body,
         })
     }
 }

@@ -336,7 +336,7 @@ impl<'a> Will<'a> {
     pub fn read(key: &[u8], value: &'a [u8]) -> Result<Self, RecordError> {
         let archive: &'a ArchivedWillV1<'a> = archive::read(key, value)?;
         Ok(Self {
-            body: Body::from_archive(&archive.body)?,
+            body: Body::from_archive(&archive.body, value)?,
             expiry_s: archive.expiry_s.as_ref().map(|s| s.to_native()),
             delay_s: archive.delay_s.to_native(),
         })

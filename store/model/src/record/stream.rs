@@ -145,7 +145,7 @@ impl<'a> StreamEntry<'a> {
             time: UnixMillis(entry.time.to_native()),
             key: entry.key.to_native(),
             failures: entry.failures.to_native(),
-            body: Body::from_archive(&entry.body)?,
+            body: Body::from_archive(&entry.body, value)?,
         })
     }
 

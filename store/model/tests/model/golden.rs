@@ -11,7 +11,7 @@ use store_model::{
     LwwTimestamp, Number, Receipt, ReceiptKey, Session, SessionKey, SessionPart, Stored,
     Subscription, UnixMillis, Will,
 };
-use wire_message::{PublisherId, Qos, ShardId, TopicRef};
+use wire_message::{Provenance, PublisherId, Qos, Serial, ShardId, TopicRef};
 use wire_mqtt::PacketId;
 
 fn hex(bytes: &[u8]) -> String {
@@ -41,6 +41,7 @@ fn body() -> Body<'static> {
         expires_at: Some(UnixMillis(1_800_000_000_000)),
         received_at: UnixMillis(1_700_000_000_000),
         publisher: PublisherId(0x0102_0304_0506_0708),
+        provenance: Provenance::NONE,
     }
 }
 
@@ -332,4 +333,25 @@ fn records_are_written_as_they_were() {
         writeln!(written, "{name} {key} {value}").expect("writing to a string cannot fail");
     }
     assert_eq!(written, VERSION_1);
+}
+
+/// The first sample with a provenance, between its topic and its properties.
+const BODY_WITH_PROVENANCE: &str = "\
+    01b22d01b6736974652f378877665544332211076d657465722d370461636d6501016f6ee1ffffff060000\
+    00f4ffffff02000000eeffffff0200000000505c18a30100000068e5cf8b010000080706050403020106";
+
+#[test]
+fn a_provenance_extends_a_body_of_version_1() {
+    let named = Serial::new(0x1122_3344_5566_7788).with_names(("meter-7", Some("acme")));
+    let provenance = Provenance::new(&named);
+    let sample = Stored::Body(
+        Number(515),
+        Body {
+            provenance,
+            ..body()
+        },
+    );
+    let (family, key, value) = bytes_of(&sample);
+    assert_eq!(hex(&value), BODY_WITH_PROVENANCE);
+    assert_eq!(Stored::decode(family, &key, &value), Ok(sample));
 }

@@ -15,7 +15,9 @@ use store_model::{
     StoredSubscription, StoredWill, StreamHead, StreamItem, StreamPosition, StreamRecord,
     StreamSummary, StreamUpdate, StreamWrite, Subscription, Ticket, UnixMillis,
 };
-use wire_message::{ClientId, Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{
+    ClientId, Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, TopicRef,
+};
 use wire_mqtt::PacketId;
 
 use fuzz::{CLOCK, Change, Writes};
@@ -58,6 +60,7 @@ pub(crate) fn message() -> Arc<Message> {
         expiry: Expiry::at(Instant::from_secs(90)),
         received_at: Instant::from_secs(2),
         publisher: PublisherId(0x0102_0304_0506_0708),
+        provenance: Provenance::NONE,
     };
     Arc::new(message.to_message())
 }

@@ -9,7 +9,7 @@ use store_model::{
     LwwTimestamp, MetaKey, Number, Receipt, ReceiptKey, Session, SessionKey, SessionPart,
     Subscription, UnixMillis, Will,
 };
-use wire_message::{PublisherId, Qos, ShardId, TopicRef};
+use wire_message::{Provenance, PublisherId, Qos, ShardId, TopicRef};
 use wire_mqtt::PacketId;
 
 /// A record as bytes.
@@ -31,6 +31,7 @@ pub(crate) struct Parts {
     expires_at: Option<UnixMillis>,
     received_at: UnixMillis,
     publisher: u64,
+    provenance: Vec<u8>,
 }
 
 impl Parts {
@@ -44,6 +45,7 @@ impl Parts {
             expires_at: self.expires_at,
             received_at: self.received_at,
             publisher: PublisherId(self.publisher),
+            provenance: Provenance::new(&self.provenance),
         }
     }
 }
@@ -71,8 +73,15 @@ pub(crate) fn text() -> impl Strategy<Value = String> {
 pub(crate) fn parts() -> impl Strategy<Value = Parts> {
     let bytes = || prop::collection::vec(any::<u8>(), 0..40);
     let times = (point(), any::<u64>(), any::<u64>());
-    (text(), bytes(), bytes(), qos(), any::<bool>(), times).prop_map(
-        |(topic, payload, properties, qos, retain, (expires_at, received_at, publisher))| Parts {
+    let parts = (bytes(), bytes(), bytes());
+    (text(), parts, qos(), any::<bool>(), times).prop_map(
+        |(
+            topic,
+            (payload, properties, provenance),
+            qos,
+            retain,
+            (expires_at, received_at, publisher),
+        )| Parts {
             topic,
             payload,
             properties,
@@ -81,6 +90,7 @@ pub(crate) fn parts() -> impl Strategy<Value = Parts> {
             expires_at,
             received_at: UnixMillis(received_at),
             publisher,
+            provenance,
         },
     )
 }

@@ -7,7 +7,7 @@ use store_model::{
     ClientSession, Enqueue, EntryPlace, Family, Number, Operation, Queued, Refcount, SessionKind,
     Sink, Stored, WallClock, Writer,
 };
-use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 
 /// Keys and values.
 #[derive(Debug, Default)]
@@ -56,6 +56,7 @@ fn message(payload: &[u8]) -> Arc<Message> {
         expiry: Expiry::NEVER,
         received_at: Instant::ZERO,
         publisher: PublisherId(1),
+        provenance: Provenance::NONE,
     };
     Arc::new(message.to_message())
 }

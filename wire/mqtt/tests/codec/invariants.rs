@@ -2,7 +2,7 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos};
+use wire_message::{Expiry, Instant, MessageRef, Provenance, PublisherId, Qos};
 use wire_mqtt::{
     Frame, Packet, Publish, PublishProperties, Side, SubscriptionIds, UserProperties, VARINT_MAX,
     Version, forward, frame,
@@ -259,6 +259,7 @@ fn message<'a>(publish: &Publish<'a>) -> MessageRef<'a> {
         expiry: Expiry::NEVER,
         received_at: Instant::ZERO,
         publisher: PublisherId(1),
+        provenance: Provenance::NONE,
     }
 }
 

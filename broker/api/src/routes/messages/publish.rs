@@ -2,15 +2,13 @@
 
 mod message;
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use axum::Json;
 use axum::http::StatusCode;
 use broker_control::{BrokerHandle, is_memory_critical};
 use serde::Serialize;
 use shard_engine::{AdminQuery, AdminReply, PublishRequest};
 use utoipa::ToSchema;
-use wire_message::ShardId;
+use wire_message::{PublisherId, ShardId};
 use wire_mqtt::ReasonCode;
 
 pub(crate) use self::message::{
@@ -26,7 +24,7 @@ const BATCH_MAX: usize = 64;
 /// The result of a publish
 #[derive(Default, Serialize, ToSchema)]
 pub(crate) struct Published {
-    /// Identifies the request in the broker's log at level `debug`
+    /// The message's ID, as in the column `id` of rules and in the broker's log at level `debug`
     id: String,
     /// 16 if the message had no subscriber; only with `broker.emqx_compatibility`
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -58,7 +56,7 @@ pub(crate) async fn publish(
 declare!(publish_bulk: access = Publisher, scope = Publish, cluster = Local, audited = Never);
 /// Publish several messages in order
 ///
-/// If one of them is invalid, none is published.
+/// If one of them is invalid, none is published. One that is invalid only after `rewrite` ends the request, and those before it are published.
 #[utoipa::path(post, path = "/publish/bulk", tag = "Publish", request_body = [Message], responses((status = 200, body = [Published]), (status = 202, body = [Published])))]
 pub(crate) async fn publish_bulk(
     broker: BrokerHandle,
@@ -91,8 +89,6 @@ async fn publish_all(
     broker: &BrokerHandle,
     requests: Vec<PublishRequest>,
 ) -> Result<Vec<Published>, Problem> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let first = now.unwrap_or_default().as_nanos();
     let count = requests.len();
     let mut published = Vec::with_capacity(count);
     let mut requests = requests.into_iter().peekable();
@@ -106,9 +102,7 @@ async fn publish_all(
             );
             return Err(Problem::unavailable(message));
         }
-        for (id, request) in (first..).skip(before).zip(&batch) {
-            published.push(log_request(id, request));
-        }
+        published.extend(batch.iter().map(log_request));
         let reply = broker
             .query_shard(ShardId(0), AdminQuery::Publish(batch))
             .await;
@@ -124,6 +118,12 @@ async fn publish_all(
             }
             Some(AdminReply::DelayRefused(accepted)) => {
                 (accepted, "the store of delayed messages".to_owned())
+            }
+            Some(AdminReply::TopicRefused(accepted)) => {
+                let accepted = before + accepted;
+                return Err(Problem::bad_request(format!(
+                    "`topic`: it is reserved or invalid after `rewrite` and `$delayed/`: {accepted} of {count} messages were accepted"
+                )));
             }
             Some(AdminReply::QueueFull(accepted)) => {
                 (accepted, "a queue that stores the topic".to_owned())
@@ -147,8 +147,9 @@ async fn publish_all(
     Ok(published)
 }
 
-fn log_request(id: u128, request: &PublishRequest) -> Published {
-    let (id, topic) = (format!("{id:016X}"), request.topic.as_str());
+fn log_request(request: &PublishRequest) -> Published {
+    let id = PublisherId::BROKER.message_id(request.serial.value());
+    let (id, topic) = (format!("{id:032X}"), request.topic.as_str());
     tracing::debug!(
         code = "api_publish",
         id,

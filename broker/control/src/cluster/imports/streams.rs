@@ -85,7 +85,7 @@ async fn read(transfer: Transfer, map: MapId, name: Arc<str>, offset: u64) -> Op
 #[cfg(test)]
 mod tests {
     use store_model::UnixMillis;
-    use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
+    use wire_message::{Expiry, Instant, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 
     use super::*;
 
@@ -99,6 +99,7 @@ mod tests {
             expiry: Expiry::NEVER,
             received_at: Instant::ZERO,
             publisher: PublisherId(1),
+            provenance: Provenance::NONE,
         };
         StreamRecord {
             offset,

@@ -97,9 +97,8 @@ impl Caller<'_> {
             return;
         }
         for message in self.cx.publications.drain(..) {
-            let received_at = self.runner.stamp(self.now);
             self.effects
-                .publish_for_hook(hook.name(), &message, received_at);
+                .publish_for_hook(hook.name(), &message, self.now);
         }
         let notifications = self.cx.notifications.drain(..);
         self.effects
@@ -112,7 +111,7 @@ impl Caller<'_> {
 #[derive(Debug)]
 pub(crate) struct Hooked {
     pub(crate) verdict: Verdict,
-    /// The message ID is derived from this.
+    /// The receive time that the hooks have seen.
     pub(crate) received_at: Instant,
 }
 

@@ -10,14 +10,14 @@ use std::sync::Arc;
 
 use shard_session::Will;
 use store_model::{DelayedKey, Due, Number, Operation};
-use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId};
+use wire_message::{Expiry, Instant, Message, MessageRef, Provenance, PublisherId};
 use wire_mqtt::Connect;
 
-use crate::clients::{Clients, Session, Wait};
+use crate::clients::{Author, Clients, Session, Wait};
 use crate::engine::publish::InternalPublishes;
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
-use crate::settings::{RewriteAction, ShardInfo};
+use crate::settings::ShardInfo;
 
 /// Wills that are due and not routed yet, by client. At most one entry per queued will.
 #[derive(Debug, Default)]
@@ -84,7 +84,7 @@ impl WillHandler<'_> {
             if connection.is_some_and(|it| clients.is_will_withheld(it)) {
                 return None;
             }
-            let effective = clients.effective_topic(key, will.topic, RewriteAction::Publish);
+            let effective = clients.effective_topic(Author::Client(key), will.topic);
             let report = |reason: &_| clients.deny_will(|it| it.principal(key), will, *reason, out);
             effective.inspect_err(report).ok()
         });
@@ -92,6 +92,8 @@ impl WillHandler<'_> {
         let (Some(will), Some(effective)) = (connect.will.as_ref(), effective) else {
             return;
         };
+        // Always, because a rule or a stream may be added before the will is published.
+        let provenance = self.clients.provenance_of(Author::Client(key), None);
         let Some(session) = self.clients.sessions.get_mut(key) else {
             return;
         };
@@ -106,6 +108,7 @@ impl WillHandler<'_> {
             expiry: Expiry::NEVER,
             received_at: now,
             publisher: session.publisher,
+            provenance: Provenance::new(&provenance),
         };
         let delay_s = will.properties.delay_interval_s.unwrap_or(0);
         let cap_s = self.clients.settings.mqtt.message_expiry_max_s;

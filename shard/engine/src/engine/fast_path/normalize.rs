@@ -1,6 +1,6 @@
 //! Re-encodes MQTT 5.0 publishes as subscribers get them: with the topic instead of its alias, and with the expiry interval as the first property.
 
-use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{Expiry, Instant, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 use wire_mqtt::forward::{self, Form};
 use wire_mqtt::{Publish, RawPublish, Side, Version};
 
@@ -67,6 +67,7 @@ impl Normalizer {
             expiry: Expiry::NEVER,
             received_at: Instant::ZERO,
             publisher: PublisherId::BROKER,
+            provenance: Provenance::NONE,
         };
         let mut form = Form::new(Version::V5, publish.qos);
         form.expiry_remaining_s = publish.properties.expiry_interval_s;

@@ -1,10 +1,10 @@
 //! A PUBLISH that is authorized: through the hooks and the rules' admission, and on to its subscribers.
 
 use shard_rules::{HookMessage, Verdict};
-use wire_message::{Instant, MessageRef, Qos, TopicName, TopicRef};
+use wire_message::{Instant, MessageRef, Provenance, Qos, TopicName, TopicRef};
 use wire_mqtt::{Publish, ReasonCode};
 
-use crate::clients::{Hooked, Wait, is_within_limits, split_prefix};
+use crate::clients::{Author, Hooked, Wait, is_within_limits, split_prefix};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
 use crate::interface::{ControlOutput, Outputs};
@@ -51,6 +51,12 @@ impl Engine {
                     ..message
                 };
             }
+        }
+        let named = self
+            .clients
+            .provenance_for_streams(Author::Client(session), &message);
+        if let Some(named) = &named {
+            message.provenance = Provenance::new(named);
         }
         let step = if self.clients.is_refused_by_store(key) {
             self.refuse_unstored(key, publish, now, out)

@@ -22,7 +22,7 @@ struct ApiRequest {
 impl Clients {
     /// The message of a request, as the broker's own.
     pub(crate) fn message_of<'a>(
-        &mut self,
+        &self,
         request: &'a PublishRequest,
         now: Instant,
     ) -> MessageRef<'a> {
@@ -34,8 +34,9 @@ impl Clients {
             qos: request.qos,
             retain: request.retain,
             expiry: Expiry::after(request.expiry_s.into_iter().chain(cap).min(), now),
-            received_at: self.rules.stamp(now),
+            received_at: now,
             publisher: PublisherId::BROKER,
+            provenance: request.serial.provenance(),
         }
     }
 }

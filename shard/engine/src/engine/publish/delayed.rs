@@ -4,14 +4,18 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use store_model::DelayedKey;
+use store_model::{DelayedKey, UnixMillis};
 use wire_message::{Expiry, Instant, Message, MessageRef, TopicRef};
 
 use crate::clients::{Clients, TimerId};
 use crate::limits::{DELAY_S_MAX, TIMERS_PER_TURN_MAX};
 use crate::persistence::Watermarks;
 use crate::rules::Origin;
+use crate::rules::topic_limits::split_delayed;
 use crate::settings::ShardInfo;
+
+/// The start of the topic of a delayed message.
+pub(super) const DELAY_PREFIX: &str = "$delayed/";
 
 /// Why a delayed message is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -215,17 +219,7 @@ impl DelayedHandler<'_> {
         message: &MessageRef<'_>,
         now: Instant,
     ) -> Result<(Instant, Arc<Message>), DelayError> {
-        let rest = message.topic.as_str().strip_prefix("$delayed/");
-        let (delay, topic) = rest
-            .and_then(|it| it.split_once('/'))
-            .ok_or(DelayError::Topic)?;
-        let delay_s: u64 = delay.parse().map_err(|_| DelayError::Topic)?;
-        let topic = TopicRef::new(topic).map_err(|_| DelayError::Topic)?;
-        if topic.as_str().starts_with("$SYS/") {
-            return Err(DelayError::Topic);
-        }
-        let delay_s = self.relative_delay_s(delay_s, now)?;
-
+        let (delay_s, topic) = split_delay(self.clients, message.topic, self.info.clock.at(now))?;
         let due = now + Duration::from_secs(delay_s);
         let lifetime = message.expiry.instant().map(|end| end.since(now));
         let expiry = lifetime.map_or(Expiry::NEVER, |lifetime| Expiry::at(due + lifetime));
@@ -292,18 +286,26 @@ impl DelayedHandler<'_> {
             self.clients.schedule(at, TimerId::Delayed);
         }
     }
+}
 
-    /// Seconds from now: more than [`DELAY_S_MAX`] is a Unix time.
-    fn relative_delay_s(&self, delay_s: u64, now: Instant) -> Result<u64, DelayError> {
-        if delay_s <= DELAY_S_MAX {
-            return Ok(delay_s);
-        }
-        let now_s = self.info.clock.at(now).0 / 1000;
-        // A time far in the past was meant as an interval.
-        if delay_s.abs_diff(now_s) > DELAY_S_MAX {
-            Err(DelayError::TooLong)
-        } else {
-            Ok(delay_s.saturating_sub(now_s))
-        }
+/// The seconds from `now` and the topic in `$delayed/<seconds>/<topic>`. More than [`DELAY_S_MAX`] is a Unix time.
+pub(crate) fn split_delay<'t>(
+    clients: &Clients,
+    topic: TopicRef<'t>,
+    now: UnixMillis,
+) -> Result<(u64, TopicRef<'t>), DelayError> {
+    let (delay_s, topic) = split_delayed(topic.as_str()).ok_or(DelayError::Topic)?;
+    // The ACL has seen the topic behind one prefix only.
+    if clients.is_reserved(topic.as_str()) || topic.as_str().starts_with(DELAY_PREFIX) {
+        return Err(DelayError::Topic);
     }
+    if delay_s <= DELAY_S_MAX {
+        return Ok((delay_s, topic));
+    }
+    let now_s = now.0 / 1000;
+    // A time far in the past was meant as an interval.
+    if delay_s.abs_diff(now_s) > DELAY_S_MAX {
+        return Err(DelayError::TooLong);
+    }
+    Ok((delay_s.saturating_sub(now_s), topic))
 }

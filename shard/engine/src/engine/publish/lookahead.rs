@@ -4,14 +4,13 @@ use shard_topics::{Prefetch, RouteQuery, TopicKey};
 use wire_message::{Instant, Qos, ShardId, TopicRef};
 use wire_mqtt::{Frame, Publish, Side, Version, frame};
 
-use crate::clients::{Prefetching, Run, Wait, is_within_limits};
+use crate::clients::{Author, Prefetching, Run, Wait, is_within_limits};
 use crate::engine::Engine;
 use crate::engine::fast_path::{RunLimits, measure_run};
 use crate::interface::{MemoryPressure, Outputs, Retaining, RingMessage};
 use crate::key::ConnectionKey;
 use crate::limits::LOOKAHEAD_PACKETS_MAX;
 use crate::routing::{Request, index};
-use crate::settings::RewriteAction;
 
 /// The whole packets at the start of `input`, with their sizes; `None` for one that is not a valid PUBLISH.
 fn packets(
@@ -56,10 +55,7 @@ impl Engine {
             if !is_within_limits(topic.as_str(), &self.clients.settings.mqtt) {
                 continue;
             }
-            let Ok(topic) = self
-                .clients
-                .effective_topic(session, topic, RewriteAction::Publish)
-            else {
+            let Ok(topic) = self.clients.effective_topic(Author::Client(session), topic) else {
                 continue;
             };
             let topic = TopicKey::new(topic.as_ref(), self.info.seed);

@@ -13,7 +13,7 @@ use wire_mqtt::{PacketId, Publish, ReasonCode};
 
 use super::job::{Job, Requester};
 use super::route::{Routed, Scope};
-use crate::clients::{Clients, EventClient, Wait, describe, is_within_limits, limit};
+use crate::clients::{API_CLIENT, Clients, EventClient, Wait, describe, limit};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
 use crate::interface::{AdminReply, ControlOutput, ControlRequestId, MemoryPressure, Outputs};
@@ -284,10 +284,9 @@ impl Engine {
             // That thread has no clock in common with the shard.
             let made = (**message).as_ref();
             let expiry = Expiry::after(made.expiry.remaining_s(made.received_at), now);
-            let received_at = self.clients.rules.stamp(now);
             let stamped = MessageRef {
                 expiry,
-                received_at,
+                received_at: now,
                 ..made
             };
             *message = Arc::new(stamped.to_message());
@@ -339,7 +338,19 @@ impl Engine {
                 break;
             };
             let mut envelope = Envelope::shared(&message, now);
-            if self.delay_or_drop((envelope.message(), &origin), &mut job.waits, now, out) {
+            let client = origin.as_ref().map_or("", |(rule, _)| rule);
+            let Ok(changed) = self.clients.admit_message(client, envelope.message()) else {
+                self.clients.counters.messages_dropped += 1;
+                continue;
+            };
+            if let Some(changed) = &changed {
+                envelope = Envelope::shared(changed, now);
+            }
+            if self.is_delayed_topic(envelope.message().topic) {
+                match self.delay(envelope.message(), (None, Some(&origin)), now, out) {
+                    Ok(stored) => job.waits.join(&stored),
+                    Err(_) => self.clients.counters.messages_dropped += 1,
+                }
                 continue;
             }
             envelope.is_urgent = job.is_urgent();
@@ -348,7 +359,8 @@ impl Engine {
             let routed = is_simple.then(|| self.route(&mut envelope, None, Scope::All, now, out));
             let Some(Routed::Sent(any, waits)) = routed else {
                 job.current = origin;
-                self.internal.push_job(Arc::clone(&message), Box::new(job));
+                let message = Arc::clone(changed.as_ref().unwrap_or(&message));
+                self.internal.push_job(message, Box::new(job));
                 return false;
             };
             self.clients.count_published(envelope.message(), any);
@@ -357,29 +369,6 @@ impl Engine {
             self.tap_republished(envelope.message(), origin, any, &mut job.effects);
         }
         self.finish_job(job, out);
-        true
-    }
-
-    /// Schedules a republished `$delayed` message, or drops one whose topic is reserved or exceeds the limits. Returns false for any other.
-    fn delay_or_drop(
-        &mut self,
-        (message, origin): (&MessageRef<'_>, &Origin),
-        waits: &mut Watermarks,
-        now: Instant,
-        out: &mut Outputs,
-    ) -> bool {
-        let topic = message.topic.as_str();
-        // A rule may take its topic from a client's payload.
-        let is_forged =
-            self.clients.rules.is_reserved(topic) && message.publisher != sparkplug::PUBLISHER;
-        let is_valid = !is_forged && is_within_limits(topic, &self.clients.settings.mqtt);
-        if is_valid && !self.is_delayed_topic(message.topic) {
-            return false;
-        }
-        match is_valid.then(|| self.delay(message, (None, Some(origin)), now, out)) {
-            Some(Ok(stored)) => waits.join(&stored),
-            Some(Err(_)) | None => self.clients.counters.messages_dropped += 1,
-        }
         true
     }
 
@@ -405,12 +394,15 @@ impl Engine {
 }
 
 /// The client that rules see as the publisher of one of the engine's own messages.
-pub(super) fn client_of<'a>(message: &MessageRef<'_>, author: Option<&'a Publisher>) -> Client<'a> {
+pub(super) fn client_of<'a>(message: &MessageRef<'a>, author: Option<&'a Publisher>) -> Client<'a> {
     let is_api =
         message.publisher == PublisherId::BROKER && !message.topic.as_str().starts_with("$SYS/");
-    let anonymous = Client {
-        id: if is_api { "http_api" } else { "" },
+    let unnamed = (if is_api { API_CLIENT } else { "" }, None);
+    let (id, username) = message.provenance.names().unwrap_or(unnamed);
+    let recorded = Client {
+        id,
+        username,
         ..Client::default()
     };
-    author.map_or(anonymous, Publisher::client)
+    author.map_or(recorded, Publisher::client)
 }

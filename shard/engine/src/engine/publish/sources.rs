@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use shard_session::Will;
 use store_model::{Number, StoredDelayed};
-use wire_message::{Expiry, Instant, MessageRef, Qos, TopicRef};
+use wire_message::{Expiry, Instant, Message, MessageRef, Qos, TopicRef};
 
-use super::delayed::{DelayError, DelayedMessage};
+use super::delayed::{DELAY_PREFIX, DelayError, DelayedMessage};
 use super::job::Job;
 use super::route::Scope;
-use crate::clients::EventClient;
+use crate::clients::{API_CLIENT, EventClient};
 use crate::engine::Engine;
 use crate::engine::cluster::SessionEvent;
 use crate::interface::{AdminReply, Block, ControlRequestId, Outputs, PublishRequest, Retaining};
@@ -91,8 +91,14 @@ impl Engine {
     }
 
     /// Whether delayed publishing is enabled and the topic has its prefix.
-    pub(super) fn is_delayed_topic(&self, topic: TopicRef<'_>) -> bool {
-        self.clients.settings.delayed.enabled && topic.as_str().starts_with("$delayed/")
+    pub(crate) fn is_delayed_topic(&self, topic: TopicRef<'_>) -> bool {
+        self.clients.settings.delayed.enabled && topic.as_str().starts_with(DELAY_PREFIX)
+    }
+
+    /// Whether a queued publish must still be delayed. One without a serial number can be a nested `$delayed` message of an
+    /// earlier release, whose inner topic the ACL has not seen.
+    pub(super) fn is_delayed(&self, message: &Message) -> bool {
+        message.provenance().serial().is_some() && self.is_delayed_topic(message.topic())
     }
 
     /// Schedules a message with a `$delayed` topic. Returns what must be durable.
@@ -180,14 +186,22 @@ impl Engine {
                 break;
             }
             let message = self.clients.message_of(request, now);
+            let Ok(changed) = self.clients.admit_message(API_CLIENT, &message) else {
+                reply = AdminReply::TopicRefused(taken);
+                break;
+            };
+            let admitted = changed.unwrap_or_else(|| message.to_message().into());
+            let message = (*admitted).as_ref();
             if self.is_delayed_topic(message.topic) {
-                if !self.clients.store.journal().holds_publishers()
-                    && let Ok(stored) = self.delay(&message, (None, None), now, out)
-                {
-                    waits.join(&stored);
-                    continue;
-                }
-                reply = AdminReply::DelayRefused(taken);
+                let has_room = !self.clients.store.journal().holds_publishers();
+                reply = match has_room.then(|| self.delay(&message, (None, None), now, out)) {
+                    Some(Ok(stored)) => {
+                        waits.join(&stored);
+                        continue;
+                    }
+                    Some(Err(DelayError::Topic)) => AdminReply::TopicRefused(taken),
+                    Some(Err(_)) | None => AdminReply::DelayRefused(taken),
+                };
                 break;
             }
             if let Some(buffer) = self.refusing_buffer(&message, None, now) {
@@ -203,7 +217,7 @@ impl Engine {
                 reply = AdminReply::QueueFull(taken);
                 break;
             }
-            let key = self.internal.push(message.to_message().into(), Vec::new());
+            let key = self.internal.push(admitted, Vec::new());
             if request.qos != Qos::AtMostOnce || lists_unmatched {
                 self.internal.set_job(key, Job::api(id, taken));
                 unrouted += 1;

@@ -7,9 +7,9 @@ use store_model::{
     Answer, Number, Operation, PutSubscription, StoredSession, StreamDeclaration, StreamHead,
     stream_name,
 };
-use wire_message::{FilterTarget, Instant, Message, Qos, ShardId, TopicFilter};
+use wire_message::{FilterTarget, Instant, Message, Qos, ShardId, TopicFilter, TopicRef};
 
-use crate::clients::to_record;
+use crate::clients::{split_prefix, to_record};
 use crate::engine::{Engine, Restored};
 use crate::interface::{Interested, Outputs, StreamBody, StreamRpc};
 use crate::routing::Request;
@@ -241,7 +241,7 @@ impl Engine {
         let leader = self.clients.streams.leaders.at(index)?;
         let (name, partition) = (Arc::clone(&leader.name), leader.log.number.partition());
         for message in leader.take_dead_letters(now, &mut self.clients.store) {
-            self.publish_dead_letter(partition, message);
+            self.publish_dead_letter(&name, partition, message);
             let leader = self.clients.streams.leaders.at(index)?;
             leader.await_dead_letter(&mut self.clients.store);
         }
@@ -281,7 +281,17 @@ impl Engine {
     }
 
     /// Stores a message ahead of its deletion from the queue, until its subscribers have it.
-    fn publish_dead_letter(&mut self, partition: Option<u16>, message: Arc<Message>) {
+    fn publish_dead_letter(&mut self, queue: &str, partition: Option<u16>, message: Arc<Message>) {
+        let admitted = self.clients.admit_message("", &(*message).as_ref());
+        let definition = self.clients.streams.catalog.find(queue);
+        let returns = |it: &Message| {
+            let target = TopicRef::new(split_prefix(it.topic().as_str()).1);
+            let matches = |target| definition.is_some_and(|it| it.filter.as_ref().matches(target));
+            target.is_ok_and(matches)
+        };
+        // It keeps the declared topic if the effective one is refused, or leads back into its queue.
+        let admitted = admitted.ok().flatten().filter(|it| !returns(it));
+        let message = admitted.unwrap_or(message);
         if let Some(partition) = partition {
             return self
                 .outbox_writer()

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use shard_topics::{Retained, RetainedLimits};
 use store_model::Operation;
 use wire_message::{
-    Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicFilter, TopicName,
+    Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, ShardId, TopicFilter,
+    TopicName,
 };
 
 use super::retained_replay::ReplayStep;
@@ -262,6 +263,7 @@ impl Engine {
                 expiry: Expiry::NEVER,
                 received_at: now,
                 publisher: PublisherId::BROKER,
+                provenance: Provenance::NONE,
             };
             self.write_retained(&Arc::new(tombstone.to_message()), now);
         }

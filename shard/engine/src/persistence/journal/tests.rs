@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use store_model::{EntryPlace, Home, Origin, Queued, Receipt, UnixMillis};
-use wire_message::{Expiry, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{Expiry, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 
 use super::*;
 use crate::limits::OPEN_BATCH_OPERATIONS_MAX;
@@ -163,6 +163,7 @@ fn enqueue(journal: &mut Journal, change: fn(&mut Enqueue)) -> Number {
         expiry: Expiry::NEVER,
         received_at: START,
         publisher: PublisherId(1),
+        provenance: Provenance::NONE,
     };
     let entry = Queued {
         session: Number(1),

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use shard_rules::{Client, Event, Message};
+use wire_message::TopicRef;
 
 use super::{RuleRunner, Run};
 use crate::rules::effects::{Republication, RuleEffects};
 use crate::rules::lineage::Lineage;
+use crate::rules::rewrite::rewrite_mounted;
 use crate::rules::set::{RuleAction, RuleMode, RuleSet};
 
 /// The state of a dry run over a chain of republished messages.
@@ -41,10 +43,14 @@ impl RuleRunner {
             let Some((rule, lineage)) = origin else {
                 continue;
             };
-            let message = (*message).as_ref();
-            chained
-                .topics
-                .owners(message.topic, &mut filters, &mut rules);
+            let (message, rewrite) = ((*message).as_ref(), chained.rewrite.load());
+            let text = message.topic.as_str();
+            let rewritten = rewrite_mounted((&rewrite.0, rewrite.1), text, &rule);
+            let topic = rewritten.as_deref().unwrap_or(text);
+            let Ok(topic) = TopicRef::from_bytes_lenient(topic.as_bytes()) else {
+                continue;
+            };
+            chained.topics.owners(topic, &mut filters, &mut rules);
             let event = Event::Publish {
                 client: &Client {
                     id: &rule,
@@ -52,7 +58,7 @@ impl RuleRunner {
                 },
                 message: &Message {
                     id: 0,
-                    topic: message.topic.as_str(),
+                    topic: topic.as_str(),
                     payload: message.payload,
                     qos: message.qos,
                     retain: message.retain,

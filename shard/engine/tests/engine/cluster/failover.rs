@@ -12,7 +12,7 @@ use store_model::{
     ClientSession, Due, ImportItem, ImportRecord, ImportedSession, Number, SessionKind,
     StoredSession, StoredSubscription, Subscription,
 };
-use wire_message::{ClientId, Expiry, Instant, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{ClientId, Expiry, Instant, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 use wire_mqtt::{Connect, FilterRequest, Version};
 
 use super::barriers::subscribe;
@@ -32,6 +32,7 @@ fn import(nodes: &mut Nodes, node: usize, sequence: u64) {
         expiry: Expiry::NEVER,
         received_at: Instant::ZERO,
         publisher: PublisherId(1),
+        provenance: Provenance::NONE,
     };
     let due = Start::CLOCK.at(Instant::from_secs(100_000));
     let record = ImportRecord::Outbox(Due::At(due), Arc::new(message.to_message()));

@@ -364,6 +364,7 @@ fn a_tombstone_is_kept_whatever_its_lifetime() {
             life_ms,
             time: 1,
             mark: 1,
+            provenance: Vec::new(),
         };
         let replicas = Rpc::Replicas(Replicas {
             number: 0,

@@ -1,6 +1,7 @@
 //! A message in a request body, and its validation.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use shard_engine::PublishRequest;
 use shard_engine::limits::DELAY_S_MAX;
 use utoipa::ToSchema;
-use wire_message::{TopicRef, check_text};
+use wire_message::{Serial, TopicRef, check_text};
 use wire_mqtt::{PayloadFormat, PublishProperties, UserProperties};
 
 use crate::request::lenient::{nullable, scalar, text};
@@ -212,6 +213,8 @@ pub(crate) fn publish_request(
         qos: parse_qos(message.qos)?,
         retain: message.retain,
         expiry_s: message.properties.message_expiry_interval,
+        // Each `RandomState` has other keys.
+        serial: Serial::new(RandomState::new().hash_one(())),
     })
 }
 

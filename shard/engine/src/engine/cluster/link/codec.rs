@@ -7,7 +7,9 @@ use cluster_link::link::{
     DeliveryTag, LinkError, MessagePayload, PacketsPayload, Payload, Rpc, Target,
 };
 use store_model::{UnixMillis, WallClock};
-use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
+use wire_message::{
+    Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, ShardId, TopicRef,
+};
 use wire_mqtt::{PlainPublish, Version};
 
 use crate::interface::{BatchBuffer, BatchOrigin, PublishBatch, PublishBatchRef, RingMessage};
@@ -47,6 +49,7 @@ impl RingMessage {
                     is_lazy_ack: !publish.urgent
                         || message.qos() == Qos::AtMostOnce
                         || publish.tag().is_some_and(|it| it.transmission.is_some()),
+                    provenance: message.provenance().as_bytes(),
                 })
             }
             Self::Handover(_)
@@ -279,6 +282,7 @@ impl DecodedPayload {
             expiry: Expiry::after(payload.expiry_s, now),
             received_at: origin_received_at(payload.received_at, clock, now),
             publisher: PublisherId(payload.publisher),
+            provenance: Provenance::new(payload.provenance),
         };
         Ok(Self::Message {
             message: Arc::new(message.to_message().with_arrival(now)),

@@ -9,7 +9,9 @@ use std::sync::Arc;
 
 use shard_replication::PartitionId;
 use store_model::{Append, Number, Operation, Release, Sequence, UnixMillis};
-use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
+use wire_message::{
+    Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, ShardId, TopicRef,
+};
 
 use crate::clients::Clients;
 use crate::engine::cluster::Cluster;
@@ -119,6 +121,7 @@ pub(super) fn encode_entry(append: &Append, now: Instant) -> Arc<Message> {
         expiry: Expiry::NEVER,
         received_at: now,
         publisher: PublisherId::BROKER,
+        provenance: Provenance::NONE,
     };
     Arc::new(message.to_message())
 }

@@ -12,7 +12,9 @@ use bytes::Bytes;
 use cluster_link::NodeId;
 use shard_replication::{Channels, Endpoint, Incarnation, Service};
 use store_model::{UnixMillis, WallClock};
-use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, ShardId, TopicRef};
+use wire_message::{
+    Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, ShardId, TopicRef,
+};
 
 use super::buffers::{Levels, decode_entry, encode_entry};
 use super::proxy::codec::{Frame, Stream};
@@ -70,6 +72,7 @@ fn message(payload: &[u8]) -> Message {
         expiry: Expiry::at(Instant::from_secs(60)),
         received_at: Instant::from_secs(2),
         publisher: PublisherId(0x0102_0304_0506_0708),
+        provenance: Provenance::NONE,
     };
     message.to_message()
 }

@@ -58,6 +58,7 @@ impl TopicReplica {
             life_ms: life.map(life_ms),
             time: self.stamp.time,
             mark: self.stamp.mark,
+            provenance: message.provenance().as_bytes().into(),
         }
     }
 }

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use cluster_link::link::Missing;
-use wire_message::{Expiry, MessageRef, PublisherId, Qos};
+use wire_message::{Expiry, MessageRef, Provenance, PublisherId, Qos};
 
 use super::*;
 
@@ -35,6 +35,7 @@ fn message(topic: &str, payload: &[u8]) -> Arc<Message> {
         expiry: Expiry::at(Instant::from_secs(9)),
         received_at: Instant::ZERO,
         publisher: PublisherId(1),
+        provenance: Provenance::NONE,
     };
     Arc::new(message.to_message())
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_link::link;
 use store_model::{LwwTimestamp, Operation, StoredRetained, UnixMillis};
-use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 
 use super::{Replicator, TopicReplica, slice_of};
 use crate::engine::subscribe::{Excess, hold_retained};
@@ -73,6 +73,7 @@ impl Replicator<'_> {
             expiry: life.map_or(Expiry::NEVER, |life| Expiry::at(self.now + life)),
             received_at: self.clock.instant(UnixMillis(time >> 16)),
             publisher: PublisherId(remote.publisher),
+            provenance: Provenance::new(&remote.provenance),
         };
         let message = Arc::new(message.to_message());
         match hold_retained(self.retained, self.settings, &message) {
@@ -167,6 +168,7 @@ fn tombstone(topic: TopicRef<'_>, expiry: Expiry, now: Instant) -> Arc<Message> 
         expiry,
         received_at: now,
         publisher: PublisherId::BROKER,
+        provenance: Provenance::NONE,
     };
     Arc::new(message.to_message())
 }

@@ -12,17 +12,18 @@ use super::group_routes::Found;
 use crate::clients::{TimerId, describe};
 use crate::engine::Engine;
 use crate::engine::cluster::ShardEvent;
-use crate::engine::publish::OutboxRecord;
 use crate::engine::publish::job::Job;
 use crate::engine::publish::route::{Routed, Scope};
 use crate::engine::publish::rules::client_of;
+use crate::engine::publish::{DelayError, OutboxRecord};
 use crate::interface::Outputs;
 use crate::key::InternalKey;
 use crate::limits::PUMP_MESSAGES_MAX;
+use crate::persistence::Watermarks;
 use crate::routing::{Envelope, PinnedRoute, RouteWaiter};
 
-/// The interval at which a redispatched message looks for a member or a queue that is out of reach.
-const GROUP_RETRY: Duration = Duration::from_millis(200);
+/// The interval at which a message looks for a group member, a queue or a partition that is out of reach.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Engine {
     /// Runs the ready internal work, within a budget.
@@ -77,7 +78,11 @@ impl Engine {
         let (scope, route, record) = (item.scope, item.route.take(), item.outbox_record);
         let is_urgent = item.job.as_deref().is_some_and(Job::is_urgent);
         let adds_data = item.job.as_deref().is_some_and(Job::is_new);
-        if !item.stored && !self.retain_item(key, now, out) {
+        let (is_stored, is_new) = (item.stored, record.is_none_or(|it| it.is_new()));
+        if scope == Scope::All && is_new && item.job.is_none() && self.is_delayed(&message) {
+            return self.delay_item(key, &message, now, out);
+        }
+        if !is_stored && !self.retain_item(key, now, out) {
             return;
         }
         if let Some(record) = record.filter(|it| it.target.is_some()) {
@@ -95,9 +100,7 @@ impl Engine {
             Scope::All => Some(self.route_item(&mut envelope, pinned, scope, now, out)),
             Scope::Group(group) => self.route_to_group(key, group, &mut envelope, pinned, out),
         };
-        let Some(routed) = routed else {
-            return;
-        };
+        let Some(routed) = routed else { return };
         match routed {
             Routed::Sent(any, mut waits) => {
                 if let Some(item) = self.internal.finish(key) {
@@ -109,7 +112,6 @@ impl Engine {
                     };
                     waits.join(&item.waits);
                     // Rules have seen a client's message when it entered the outbox.
-                    let is_new = record.is_none_or(|it| it.is_new());
                     if !is_new && !any {
                         self.raise_dropped(envelope.message(), now);
                     }
@@ -135,6 +137,37 @@ impl Engine {
                 let topic = message.topic().to_owned();
                 self.query_route(&topic, RouteWaiter::Internal(key), false, out);
             }
+        }
+    }
+
+    /// Schedules a will or a dead letter that has a `$delayed` topic. Its record is deleted once the delayed message is durable.
+    #[cold]
+    fn delay_item(&mut self, key: InternalKey, message: &Message, now: Instant, out: &mut Outputs) {
+        let waits = match self.delay(&message.as_ref(), (None, None), now, out) {
+            Ok(waits) => waits,
+            Err(DelayError::Unavailable) => {
+                let retry = TimerId::InternalRetry(key);
+                self.clients.schedule(now + RETRY_INTERVAL, retry);
+                return;
+            }
+            // It cannot be refused any more, so it is published early.
+            Err(DelayError::Full) => {
+                if let Ok((_, target)) = self.delayed_handler().parse(&message.as_ref(), now)
+                    && let Some(item) = self.internal.items.get_mut(key)
+                {
+                    item.message = target;
+                    self.internal.make_ready(key);
+                    return;
+                }
+                Watermarks::NONE
+            }
+            Err(DelayError::TooLong | DelayError::Topic) => {
+                self.clients.counters.messages_dropped += 1;
+                Watermarks::NONE
+            }
+        };
+        if let Some(item) = self.internal.finish(key) {
+            self.clients.write_after(waits, item.after);
         }
     }
 
@@ -198,7 +231,7 @@ impl Engine {
         {
             self.internal.items.get_mut(key)?.serial = self.internal.group_routes.next_serial();
             self.clients
-                .schedule(now + GROUP_RETRY, TimerId::InternalRetry(key));
+                .schedule(now + RETRY_INTERVAL, TimerId::InternalRetry(key));
             return None;
         }
         let towards = pinned.zip(destination);

@@ -2,7 +2,7 @@
 
 use shard_topics::RouteVersions;
 use store_model::WallClock;
-use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos, Seed, TopicRef};
+use wire_message::{Expiry, Instant, MessageRef, Provenance, PublisherId, Qos, Seed, TopicRef};
 
 use super::*;
 use crate::settings::ShardInfo;
@@ -33,6 +33,7 @@ fn send(producer: &mut Producer) -> DeliveryTag {
         expiry: Expiry::NEVER,
         received_at: Instant::ZERO,
         publisher: PublisherId(1),
+        provenance: Provenance::NONE,
     };
     let identity = producer.take_identity();
     let tag = producer.first_tag(Some(identity), false);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 
 use shard_replication::{Channels, Endpoint};
-use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, TopicRef};
+use wire_message::{Expiry, Instant, Message, MessageRef, Provenance, PublisherId, TopicRef};
 use wire_mqtt::{PacketType, Publish, Side, Version};
 
 use super::codec::{Response, Stream};
@@ -204,6 +204,7 @@ impl RecentPayloads {
             expiry: Expiry::NEVER,
             received_at: Instant::ZERO,
             publisher: PublisherId::BROKER,
+            provenance: Provenance::NONE,
         };
         let message = Arc::new(message.to_message());
         self.0.retain(|it| it.strong_count() > 0);

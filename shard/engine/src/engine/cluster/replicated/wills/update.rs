@@ -13,7 +13,9 @@ use bytes::{Buf, BufMut};
 use cluster_link::NodeId;
 use shard_replication::{Incarnation, Member};
 use shard_session::Will;
-use wire_message::{ClientId, Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{
+    ClientId, Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, TopicRef,
+};
 
 use crate::routing::index;
 
@@ -64,6 +66,7 @@ impl WillUpdate {
             expiry: Expiry::NEVER,
             received_at: now,
             publisher: PublisherId::BROKER,
+            provenance: Provenance::NONE,
         };
         if let Self::Copy(_, _, client, will) = self {
             message = will.message_at(now);
