@@ -4,7 +4,9 @@
 //! session wants their topic. A path is *healthy* while both nodes run and the links between them work, whatever
 //! the state of their disks, the consensus and all other nodes.
 //!
-//! QoS 1 and 2 have one exception. A node that cannot rely on another's filters takes every message for one that
+//! An acknowledgement waits for every live node, so a publisher may be closed if it awaits one while a path is unhealthy.
+//!
+//! The bound for QoS 1 and 2 has one exception. A node that cannot rely on another's filters takes every message for one that
 //! must be stored, until its next status exchange; see [`can_rely_on`]. The exchange counts as
 //! complete when the node has adopted its map, and has then acknowledged a third client's delayed message.
 //! No client can see the adoption, so the engines are asked, but they must have adopted a map soon after it and the last fault.
@@ -106,6 +108,9 @@ impl CleanTraffic {
             for to in 0..machines {
                 self.check_path((from, to), nodes, network, context.now)?;
             }
+            let paths = self.paths.range((from, 0)..(from + 1, 0));
+            let settled = paths.filter(|(_, it)| context.now.since(it.since) >= SETTLING);
+            self.publishers[from].note_paths(settled.count() == machines);
         }
         let is_running = |member| network.responsive.iter().any(|it| it.member == member);
         let mut leaders = map.partitions().filter_map(|(_, it)| it.leader);

@@ -42,6 +42,8 @@ pub(super) struct CleanClient {
     generations: Vec<Option<replication::Version>>,
     /// Whether its node has been paused during this connection.
     pub(super) has_seen_pause: bool,
+    /// Whether a path from its node has been unhealthy since it last had all its acknowledgements.
+    has_seen_cut: bool,
     pub(super) exchange: Option<Exchange>,
 }
 
@@ -64,6 +66,7 @@ impl CleanClient {
             node: None,
             generations: Vec::new(),
             has_seen_pause: false,
+            has_seen_cut: false,
             exchange: None,
         }
     }
@@ -76,6 +79,11 @@ impl CleanClient {
     /// Whether the bound applies to its messages.
     pub(super) fn is_bounded(&self, qos: Qos) -> bool {
         qos == Qos::AtMostOnce || self.exchange.as_ref().is_some_and(|it| it.probe.is_none())
+    }
+
+    /// Records whether all paths from its node are healthy. Its acknowledgements wait for each.
+    pub(super) fn note_paths(&mut self, are_healthy: bool) {
+        self.has_seen_cut = !are_healthy || self.has_seen_cut && self.protocol.unfinished() > 0;
     }
 
     /// Connects and subscribes if necessary, and returns the messages that have arrived.
@@ -201,8 +209,11 @@ impl CleanClient {
         context: &Context,
     ) -> Checked {
         let (bytes, has_ended) = node.machine.take(self.socket());
-        let may_time_out = self.job != Job::Subscribe && !self.is_bounded(Qos::ExactlyOnce);
-        let is_void = bytes.ends_with(&USE_ANOTHER_SERVER) && self.may_be_void(node, context.now);
+        let is_stranded = self.has_seen_cut && self.protocol.unfinished() > 0;
+        let may_time_out =
+            is_stranded || self.job != Job::Subscribe && !self.is_bounded(Qos::ExactlyOnce);
+        let is_void = bytes.ends_with(&USE_ANOTHER_SERVER)
+            && (is_stranded || self.may_be_void(node, context.now));
         if has_ended && (is_void || may_time_out && bytes.ends_with(&QUOTA_EXCEEDED)) {
             self.generations = core::mem::replace(self, Self::new(self.job)).generations;
             return Ok(());

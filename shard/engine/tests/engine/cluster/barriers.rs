@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shard_engine::AutoSubscription;
+use shard_engine::{AutoSubscription, Settings};
 use shard_topics::RetainHandling;
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Packet, UserProperties, Version};
@@ -15,6 +15,11 @@ use crate::engine_stored::harness::Client;
 /// Builds a SUBSCRIBE packet.
 pub(crate) fn subscribe<'a>(requests: &'a [FilterRequest<'a>]) -> Packet<'a> {
     Packet::Subscribe(subscribe_packet(5, requests))
+}
+
+/// Sets `mqtt.subscribe_wait = node`.
+pub(crate) const fn quick_suback(_: usize, settings: &mut Settings) {
+    settings.mqtt.subscribe_everywhere = false;
 }
 
 impl Nodes {
@@ -93,7 +98,7 @@ fn a_user_property_overrides_whether_suback_waits() {
         let mut nodes = if by_default {
             Nodes::new(&[1, 1])
         } else {
-            Nodes::with(&[1, 1], |_, it| it.mqtt.subscribe_everywhere = false)
+            Nodes::with(&[1, 1], quick_suback)
         };
         let client = nodes.connect(1, &Connect::new(Version::V5, "s")).0;
         let requests = [FilterRequest::new("t", Qos::AtMostOnce)];

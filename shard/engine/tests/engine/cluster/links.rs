@@ -7,6 +7,7 @@ use shard_engine::limits::LAZY_ACK_BYTES_MAX;
 use wire_message::Qos;
 use wire_mqtt::{Connect, Packet, Publish, Version};
 
+use super::barriers::quick_suback;
 use super::nodes::Nodes;
 use crate::engine_stored::clients::{id, publish_packet, topic};
 use crate::engine_stored::diagnostics::slow_clients;
@@ -189,7 +190,7 @@ fn an_exiting_node_that_accepts_a_connection_blocks_no_publisher() {
 
 #[test]
 fn a_frame_of_another_node_that_yields_is_delivered_whole_and_in_order() {
-    let mut nodes = Nodes::new(&[1, 1]);
+    let mut nodes = Nodes::with(&[1, 1], quick_suback);
     let subscriber = nodes.connect(1, &Connect::new(Version::V5, "s")).0;
     subscribe_overlapping(&mut nodes.brokers[1], subscriber, Qos::AtMostOnce);
     nodes.advance(Duration::from_secs(1));

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use shard_engine::Settings;
 use shard_engine::limits::{LOOKUPS_MAX, RING_ENTRIES};
 use wire_message::Qos;
 use wire_mqtt::{Connect, FilterRequest, Version};
 
-use super::barriers::subscribe;
+use super::barriers::{quick_suback, subscribe};
 use super::nodes::Nodes;
 use crate::engine_stored::harness::Client;
 
@@ -20,7 +21,15 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Partitioned nodes and a client of the new one. Slow links make its synchronization take ten seconds.
 fn partitioned(shards: &[usize], payload: &str) -> (Nodes, Client) {
-    let mut nodes = Nodes::starting(shards, |_, _| {});
+    partitioned_with(shards, payload, |_, _| {})
+}
+
+fn partitioned_with(
+    shards: &[usize],
+    payload: &str,
+    change: fn(usize, &mut Settings),
+) -> (Nodes, Client) {
+    let mut nodes = Nodes::starting(shards, change);
     for one in 0..shards.len() {
         (0..one).for_each(|other| nodes.cut(one, other, true));
     }
@@ -120,7 +129,7 @@ fn a_lookup_continues_past_a_node_that_is_synchronizing() {
 
 #[test]
 fn lookups_beyond_the_limit_are_queued() {
-    let (mut nodes, _) = partitioned(&[1, 1], "x");
+    let (mut nodes, _) = partitioned_with(&[1, 1], "x", quick_suback);
     let clients: Vec<Client> = (0..2 * LOOKUPS_MAX)
         .map(|number| {
             nodes
@@ -142,7 +151,7 @@ fn lookups_beyond_the_limit_are_queued() {
 
 #[test]
 fn a_lookup_times_out() {
-    let (mut nodes, client) = partitioned(&[2, 1], "x");
+    let (mut nodes, client) = partitioned_with(&[2, 1], "x", quick_suback);
     let publisher = nodes.publisher(NEW);
     nodes.brokers[NEW].retain(publisher, "t/here", "y");
     nodes.blocked_links.insert((OLD, NEW));
@@ -155,7 +164,7 @@ fn a_lookup_times_out() {
 
 #[test]
 fn a_synchronized_node_makes_no_lookup() {
-    let (mut nodes, client) = partitioned(&[1, 1], "x");
+    let (mut nodes, client) = partitioned_with(&[1, 1], "x", quick_suback);
     nodes.slow.clear();
     nodes.cut(OLD, NEW, false);
     nodes.advance(SECOND);

@@ -335,7 +335,8 @@ fn an_expired_message_is_gone_everywhere_and_brings_back_no_older_one() {
     publish.retain = true;
     publish.properties.expiry_interval_s = Some(10);
     nodes.brokers[0].send(publisher, &Packet::Publish(publish));
-    nodes.advance(Duration::from_millis(60));
+    // A SUBACK waits for a node that was heard within the last second.
+    nodes.advance(Duration::from_secs(1));
     assert_eq!(nodes.retained(1), [("t".into(), "short".into())]);
     assert_eq!(nodes.retained(2), [("t".into(), "older".into())]);
     // Wait for the next expiry sweep.

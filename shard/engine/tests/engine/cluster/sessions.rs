@@ -261,7 +261,7 @@ fn sockname_is_the_accepting_listener() {
 }
 
 #[test]
-fn a_stored_subscription_asks_each_node_once_and_a_repeated_one_none() {
+fn a_stored_subscription_asks_each_node_and_shard_once_and_a_repeated_one_none() {
     for shards in [[1, 1, 1], [6, 6, 6], [4, 5, 6]] {
         let mut nodes = Nodes::new(&shards);
         let name = nodes.led_by(0, "s");
@@ -272,6 +272,8 @@ fn a_stored_subscription_asks_each_node_once_and_a_repeated_one_none() {
             nodes.link_entries - before
         });
         // For each of the two other nodes: the filter, the request and its answer.
-        assert_eq!(entries, [6, 6, 0, 0], "{shards:?}");
+        // Each of their shards is then asked for its retained writes.
+        let first = 6 + 2 * (shards[1] + shards[2]);
+        assert_eq!(entries, [first, first, 0, 0], "{shards:?}");
     }
 }
