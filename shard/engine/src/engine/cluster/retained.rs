@@ -56,7 +56,7 @@ struct TopicReplica {
     is_refused: bool,
 }
 
-/// Orders the tombstones that are dropped at the limit.
+/// Orders the tombstones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     /// A refused message, which is also dropped at this time.
@@ -72,8 +72,10 @@ pub(super) struct Replicas {
     seed: Seed,
     /// By position. Of two topics with one hash only the later is known to other nodes.
     entries: BTreeMap<u64, TopicReplica>,
-    /// Positions of tombstones, in the order in which they are dropped.
+    /// Positions of tombstones: refusals by expiry, then removals by age.
     tombstones: BTreeSet<(Rank, u64)>,
+    /// How many of them are refusals.
+    refusals: usize,
     /// One digest per owned slice, in order. Allocated on the first write.
     digests: Vec<u64>,
     /// The highest timestamp seen.
@@ -180,6 +182,7 @@ impl Replicas {
                 seed: info.seed,
                 entries: BTreeMap::new(),
                 tombstones: BTreeSet::new(),
+                refusals: 0,
                 digests: Vec::new(),
                 latest: 0,
                 clock_error_ms: 0,
@@ -240,6 +243,7 @@ impl Replicas {
         self.toggle_digest(position, replica.stamp);
         if replica.is_tombstone() {
             self.tombstones.insert((replica.rank(), position));
+            self.refusals += usize::from(replica.is_refused);
         }
         self.entries.insert(position, replica);
     }
@@ -249,6 +253,7 @@ impl Replicas {
         self.toggle_digest(position, replica.stamp);
         if replica.is_tombstone() {
             self.tombstones.remove(&(replica.rank(), position));
+            self.refusals -= usize::from(replica.is_refused);
         }
         Some(replica)
     }
@@ -265,13 +270,18 @@ impl Replicas {
         self.digests[usize::from(slice_of(position)) / shards] ^= Seed(position).hash(&bytes);
     }
 
-    /// Removes the first tombstone if it is an expired refusal or the limit is exceeded.
+    /// Removes an expired refusal or, above the limit, the oldest removal. Refusals displace at most a sixteenth of those.
     fn drop_tombstone(&mut self, now: Instant) -> Option<TopicReplica> {
-        let (rank, position) = *self.tombstones.first()?;
-        let is_surplus = self.tombstones.len() > self.tombstones_max();
-        if rank > Rank::Refusal(now) && !is_surplus {
+        let (rank, first) = *self.tombstones.first()?;
+        if rank <= Rank::Refusal(now) {
+            return self.remove(first);
+        }
+        if self.tombstones.len() <= self.tombstones_max() {
             return None;
         }
+        let oldest = self.tombstones.range((Rank::Removal(0), 0_u64)..).next();
+        let oldest = oldest.filter(|_| self.refusals <= self.tombstones_max() / 16);
+        let position = oldest.map_or(first, |it| it.1);
         self.remove(position)
     }
 

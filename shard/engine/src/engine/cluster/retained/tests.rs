@@ -15,6 +15,7 @@ fn replicas(shard: usize, shards: usize) -> Replicas {
         seed: Seed(5),
         entries: BTreeMap::new(),
         tombstones: BTreeSet::new(),
+        refusals: 0,
         digests: Vec::new(),
         latest: 0,
         clock_error_ms: 0,

@@ -10,6 +10,9 @@ use wire_message::{Expiry, Instant, Message, MessageRef, Provenance, PublisherId
 use super::{Replicator, TopicReplica, slice_of};
 use crate::engine::subscribe::{Excess, hold_retained};
 
+/// The expiry that a stored or replicated tombstone states. This version ignores it, and 0.6.0 needs one.
+const TOMBSTONE_LIFE: Duration = Duration::from_hours(10 * 365 * 24);
+
 /// When a message that exceeded a limit of this node is looked at again.
 const REFUSAL_LIFE: Duration = Duration::from_mins(10);
 
@@ -20,7 +23,7 @@ impl Replicator<'_> {
         let position = self.replicas.position_of(message.topic());
         self.replicas.unpushed.insert(position);
         let message = if message.payload().is_empty() {
-            tombstone(message.topic(), Expiry::NEVER, self.now)
+            tombstone(message.topic(), TOMBSTONE_LIFE, self.now)
         } else {
             Arc::clone(message)
         };
@@ -33,8 +36,8 @@ impl Replicator<'_> {
         let (topic, position) = (message.topic(), self.replicas.position_of(message.topic()));
         let known = self.replicas.entries.get(&position);
         let known = known.filter(|known| known.message.topic() == topic);
-        match known.map(|known| known.stamp) {
-            Some(stamp) => self.store(position, tombstone(topic, Expiry::NEVER, self.now), stamp),
+        match known.map(|known| expired(known.stamp)) {
+            Some(stamp) => self.store(position, tombstone(topic, TOMBSTONE_LIFE, self.now), stamp),
             None => self.drop_stored(topic),
         }
     }
@@ -57,7 +60,9 @@ impl Replicator<'_> {
         self.counters.messages_retained_nodes += 1;
         if remote.payload.is_empty() || life == Some(Duration::ZERO) {
             self.retained.clear(topic);
-            self.store(position, tombstone(topic, Expiry::NEVER, self.now), stamp);
+            let is_removal = remote.payload.is_empty();
+            let stamp = if is_removal { stamp } else { expired(stamp) };
+            self.store(position, tombstone(topic, TOMBSTONE_LIFE, self.now), stamp);
             if !self.replicas.entries.contains_key(&position) {
                 // The other node remembers more removals than this one can.
                 self.replicas.anti_entropy.pause_tombstones(self.now);
@@ -89,8 +94,8 @@ impl Replicator<'_> {
         let position = self.replicas.position_of(message.topic());
         let is_tombstone = message.payload().is_empty();
         if !is_tombstone && message.expiry().is_past(self.now) {
-            let tombstone = tombstone(message.topic(), Expiry::NEVER, self.now);
-            return self.store(position, tombstone, stamp);
+            let tombstone = tombstone(message.topic(), TOMBSTONE_LIFE, self.now);
+            return self.store(position, tombstone, expired(stamp));
         }
         if !is_tombstone && self.retained.set(Arc::clone(&message)).is_err() {
             self.refuse(position, &message, stamp, Excess::Full);
@@ -130,7 +135,7 @@ impl Replicator<'_> {
         }
         let replica = TopicReplica {
             stamp,
-            message: tombstone(topic, Expiry::at(self.now + REFUSAL_LIFE), self.now),
+            message: tombstone(topic, REFUSAL_LIFE, self.now),
             is_refused: true,
         };
         self.replicas.put(position, replica);
@@ -158,14 +163,23 @@ impl Replicator<'_> {
     }
 }
 
-fn tombstone(topic: TopicRef<'_>, expiry: Expiry, now: Instant) -> Arc<Message> {
+/// The timestamp of an expired message's tombstone. It is just below the message's, so that a node whose clock was ahead
+/// gets the message back from the others.
+const fn expired(stamp: LwwTimestamp) -> LwwTimestamp {
+    LwwTimestamp {
+        time: stamp.time,
+        mark: stamp.mark.saturating_sub(1),
+    }
+}
+
+fn tombstone(topic: TopicRef<'_>, life: Duration, now: Instant) -> Arc<Message> {
     let message = MessageRef {
         topic,
         payload: &[],
         properties: &[],
         qos: Qos::AtMostOnce,
         retain: true,
-        expiry,
+        expiry: Expiry::at(now + life),
         received_at: now,
         publisher: PublisherId::BROKER,
         provenance: Provenance::NONE,
