@@ -241,7 +241,8 @@ pub struct DiskSpace {
     pub pressure: DiskPressure,
     /// The unused budget, rounded down to a power of two.
     pub room_bytes: u64,
-    /// The whole budget, rounded down by less than a sixteenth, so that it seldom changes.
+    /// The largest budget of this run, so that a temporary shortage refuses publishers and does not shorten queues. It is rounded
+    /// down by less than a sixteenth, and is `u64::MAX` until the budget has had room.
     pub budget_bytes: u64,
 }
 

@@ -18,6 +18,8 @@ pub(crate) struct Budget {
     bytes_max: u64,
     /// The budget at the last measurement: the limit, or what the disk allows.
     bytes: u64,
+    /// The largest budget that has had room.
+    peak_bytes: Option<u64>,
     space: DiskSpace,
     /// `None` before the first measurement.
     due: Option<Instant>,
@@ -28,6 +30,7 @@ impl Budget {
         Self {
             bytes_max,
             bytes: 0,
+            peak_bytes: None,
             space: DiskSpace::UNLIMITED,
             due: None,
         }
@@ -88,11 +91,14 @@ impl Budget {
         } else {
             DiskPressure::Normal
         };
-        let step = (self.bytes / 16).checked_ilog2().unwrap_or(0);
+        if pressure != DiskPressure::Exhausted {
+            let step = (self.bytes / 16).checked_ilog2().unwrap_or(0);
+            self.peak_bytes = self.peak_bytes.max(Some(self.bytes >> step << step));
+        }
         self.space = DiskSpace {
             pressure,
             room_bytes: room.checked_ilog2().map_or(0, |bits| 1 << bits),
-            budget_bytes: self.bytes >> step << step,
+            budget_bytes: self.peak_bytes.unwrap_or(u64::MAX),
         };
     }
 }
@@ -118,12 +124,12 @@ mod tests {
     }
 
     #[test]
-    fn the_shards_get_the_budget_without_small_changes_of_the_free_space() {
+    fn the_shards_get_the_largest_budget_that_has_had_room() {
         let mut budget = Budget::new(u64::MAX);
-        let reported = [10, 1_000, 1_963, 1_924, 1_923].map(|free| {
+        let reported = [10, 1_963, 1_500, 10, 3_000].map(|free| {
             budget.update(100, free, 1_000);
             budget.space.budget_bytes
         });
-        assert_eq!(reported, [0, 100, 1_024, 1_024, 992]);
+        assert_eq!(reported, [u64::MAX, 1_024, 1_024, 1_024, 2_048]);
     }
 }

@@ -2,7 +2,6 @@
 
 use shard_session::limits::OVERSHOOT_BYTES_MAX;
 use store_model::limits::SHARED_ENTRY_BYTES_MAX;
-use store_model::{DiskPressure, DiskSpace};
 use wire_message::{ClientId, Message};
 
 use super::shares::{Shares, TenantId};
@@ -86,12 +85,10 @@ impl Quota {
     }
 
     /// Derives the limit from the disk budget, unless it is configured. A lower limit evicts nothing by itself.
-    pub(crate) fn set_budget(&mut self, space: DiskSpace) {
-        let pool = self.pool.as_ref();
-        if let Some(part) = pool.and_then(|it| it.part_of(space.budget_bytes)) {
-            // An exhausted budget refuses publishers, and can be zero. What still arrives has been acknowledged.
-            let is_exhausted = space.pressure == DiskPressure::Exhausted;
-            self.part_with_copies = if is_exhausted { u64::MAX } else { part };
+    pub(crate) fn set_budget(&mut self, budget_bytes: u64) {
+        let pool = self.pool.as_ref().filter(|_| budget_bytes < u64::MAX);
+        if let Some(part) = pool.and_then(|it| it.part_of(budget_bytes)) {
+            self.part_with_copies = part;
             self.update_limit();
         }
     }

@@ -307,6 +307,7 @@ fn dead_letters_without_room_are_counted_and_refuse_no_publisher() {
         let space = store_model::DiskSpace {
             pressure,
             room_bytes: 0,
+            ..store_model::DiskSpace::UNLIMITED
         };
         broker.input(
             0,

@@ -8,7 +8,7 @@ use shard_engine::limits::EVICTION_STEPS_MAX;
 use shard_engine::{Discard, Input, QueuePool, Settings, Zone};
 use shard_session::Overflow;
 use store_memory::{Disk, FaultPlan};
-use store_model::{Answer, DiskPressure, DiskSpace, Event};
+use store_model::{Answer, DiskSpace, Event};
 use wire_message::{Qos, ShardId};
 use wire_mqtt::{Connect, Version};
 
@@ -360,7 +360,7 @@ fn with_budget(shards: usize, budget_bytes: u64) -> (Broker, Client, Vec<String>
         ..Settings::default()
     };
     let mut broker = Broker::stored(settings, shards, Disk::new());
-    report_budget(&mut broker, budget_bytes, DiskPressure::Normal);
+    report_budget(&mut broker, budget_bytes);
     let on = |shard| names(100).into_iter().find(|it| broker.home(it) == shard);
     let sessions: Vec<String> = (0..shards).filter_map(on).collect();
     for name in &sessions {
@@ -370,9 +370,8 @@ fn with_budget(shards: usize, budget_bytes: u64) -> (Broker, Client, Vec<String>
     (broker, publisher, sessions)
 }
 
-fn report_budget(broker: &mut Broker, budget_bytes: u64, pressure: DiskPressure) {
+fn report_budget(broker: &mut Broker, budget_bytes: u64) {
     let space = DiskSpace {
-        pressure,
         budget_bytes,
         ..DiskSpace::UNLIMITED
     };
@@ -401,26 +400,14 @@ fn one_queue_may_use_half_of_the_budget_and_makes_room_for_those_of_other_shards
 fn a_smaller_budget_evicts_nothing_and_a_larger_one_makes_room() {
     let (mut broker, publisher, sessions) = with_budget(2, 200_000);
     send_large(&mut broker, publisher, &sessions[0], 60);
-    report_budget(&mut broker, 20_000, DiskPressure::Normal);
+    report_budget(&mut broker, 20_000);
     broker.advance(Duration::from_secs(1));
     assert_eq!(broker.quota_drops(), 0);
     send_large(&mut broker, publisher, &sessions[0], 1);
     assert_eq!(broker.quota_drops(), 1);
-    report_budget(&mut broker, 400_000, DiskPressure::Normal);
+    report_budget(&mut broker, 400_000);
     send_large(&mut broker, publisher, &sessions[0], 60);
     assert_eq!(received(&mut broker, &sessions[0]), 120);
-}
-
-#[test]
-fn an_exhausted_budget_drops_no_message_that_was_acknowledged_before() {
-    let (mut broker, publisher, sessions) = with_budget(1, 200_000);
-    let delayed = format!("$delayed/1/{}", sessions[0]);
-    broker.publish(publisher, &delayed, "x", Qos::AtLeastOnce);
-    report_budget(&mut broker, 0, DiskPressure::Exhausted);
-    broker.advance(Duration::from_secs(2));
-    report_budget(&mut broker, 200_000, DiskPressure::Normal);
-    broker.advance(Duration::from_secs(2));
-    assert_eq!(received(&mut broker, &sessions[0]), 1);
 }
 
 #[test]

@@ -76,7 +76,7 @@ struct UsageView {
     used: u64,
     /// Null if it is unlimited
     limit: Option<u64>,
-    /// The listener, shard or action whose limit this is, if any
+    /// The listener or action whose limit this is, if any
     subject: Option<String>,
 }
 

@@ -80,7 +80,8 @@ impl Engine {
     /// Handles an event from the store.
     pub(crate) fn handle_store(&mut self, event: Event, now: Instant, out: &mut Outputs) {
         if let Event::Space(space) = event {
-            self.clients.store.quota_mut().set_budget(space);
+            let quota = self.clients.store.quota_mut();
+            quota.set_budget(space.budget_bytes);
         }
         self.clients.exchange_quota();
         if self.cluster.is_replicated() {
