@@ -12,6 +12,7 @@ use broker_config::{
 use broker_control::{
     AccessChain, BrokerHandle, ConfigChange, Control, NodeHistory, changes_of, write_private,
 };
+use cluster_link::FeatureLevel;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
@@ -21,6 +22,12 @@ use super::{Reload, Report, Reread, changes, drop_in_background};
 use crate::listeners::plans;
 use crate::transports::transports;
 use crate::{environment, logging, start_check};
+
+/// The keys that the previous release does not know, with the feature level from which a cluster replicates them.
+const NEW_KEYS: [(&str, FeatureLevel); 2] = [
+    ("rule_engine.dead_letter_ttl", FeatureLevel(4)),
+    ("rule_engine.max_dead_letter_bytes", FeatureLevel(4)),
+];
 
 /// A validated change.
 struct Validated {
@@ -66,6 +73,20 @@ impl Reload {
                  already uses feature level {}, which can't be lowered",
                 cluster.features.level
             );
+        }
+        Ok(())
+    }
+
+    /// Refuses to replicate a key that a node of the cluster may not know: that node could apply no later change.
+    fn check_new_keys(&self, request: &ConfigChange) -> anyhow::Result<()> {
+        for (key, FeatureLevel(needed)) in NEW_KEYS {
+            if !request.is_node_only
+                && request.values.get(key).is_some_and(Option::is_some)
+                && let Some(cluster) = self.broker.as_ref().and_then(BrokerHandle::cluster)
+                && cluster.features.level < needed
+            {
+                bail!("`{key}` needs feature level {needed}: upgrade all nodes first");
+            }
         }
         Ok(())
     }
@@ -322,6 +343,7 @@ impl Reload {
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::check_not_overridden(request, &loaded.values)?;
         self.check_feature_level(&loaded.config)?;
+        self.check_new_keys(request)?;
         let data_dir = Path::new(&self.config.node.data_dir);
         logging::check_change(&self.config.log, &loaded.config.log, data_dir)?;
         let next_start = NextStart {
