@@ -47,8 +47,9 @@ const queueFields = (): Field[] => [
     name: "overflow",
     label: t("At a limit"),
     required: true,
-    initial: "refuse_publisher",
+    initial: "auto",
     options: [
+      { value: "auto", label: t("Refuse publishers, except in a last-value queue") },
       { value: "refuse_publisher", label: t("Refuse publishers") },
       { value: "drop_oldest", label: t("Delete the oldest messages") },
     ],
