@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use broker_connectors::{Buffer as _, Depth, Entry, Rejection};
+use shard_engine::limits::PRESSURED_STREAM_BYTES_MAX;
 use shard_engine::{BufferLevel, BufferTarget, Discard, RuleEffects};
-use store_model::{Append, UnixMillis};
+use store_model::{Append, DiskPressure, UnixMillis};
 use tokio::time::{sleep, timeout};
 
 pub use self::record::DeadLetter;
@@ -266,7 +267,15 @@ impl DeadLetters {
 
     /// Drops the oldest messages until the queue is within its bounds.
     async fn trim(&self) {
-        let (limits, now) = (self.limits, now_ms());
+        let (mut limits, now) = (self.limits, now_ms());
+        // Otherwise a failing rule could keep the disk budget used up, which refuses publishers.
+        if self.rule().is_some()
+            && let Some(broker) = self.shared.broker.get()
+            && let Some(store) = broker.store()
+            && store.pressure() >= DiskPressure::High
+        {
+            limits.bytes_max = limits.bytes_max.min(PRESSURED_STREAM_BYTES_MAX);
+        }
         let is_due = |entry: &Entry, _, bytes| {
             let age = Duration::from_millis(now.saturating_sub(entry.created_ms));
             bytes > limits.bytes_max || limits.age_max.is_some_and(|it| age > it)

@@ -74,6 +74,7 @@ impl Replay {
         let topics = set.entries()[self.number as usize].rule.inputs().topics();
         let (mut effects, started) = (RuleEffects::default(), Instant::now());
         let mut runner = RuleRunner::new(usize::MAX, seed());
+        runner.skip_dead_letters();
         for (index, record) in records.iter().enumerate() {
             let stored = &record.message;
             if !topics.iter().any(|it| it.as_ref().matches(stored.topic())) {

@@ -142,6 +142,15 @@ def test_dead_letters_stay_while_the_rule_is_disabled_and_are_deleted_with_it(br
     assert payloads(broker) == []
 
 
+def test_the_replay_of_a_stream_makes_no_dead_letters(broker):
+    ok(broker, "POST", "/streams", {"name": "s", "topic_filter": "t/#"})
+    publish(broker, "{")
+    until(lambda: ok(broker, "GET", "/stream/s")["stats"]["messages"] == 1, "the stream has it")
+    rule(broker, FAILING)
+    broker.ask("POST", f"/api/v5{RULE}/replay", {"stream": "s"}, timeout=30)
+    await_metrics(broker, RULE, {"failed.exception": 1, "dead_letters": 0})
+
+
 def test_the_command_line_manages_the_dead_letters_of_a_rule(broker):
     def letters(command):
         ran = broker.cli("rule-engine", "dead-letters", command, "r")

@@ -47,6 +47,8 @@ struct State {
     pressure: DiskPressure,
     /// What earlier runs have done, while a dead letter is replayed.
     replayed: Option<Box<Progress>>,
+    /// Whether the inputs are stored elsewhere, so that they need no dead letters.
+    are_inputs_stored: bool,
     /// The number of partitions on a shard of a cluster node, and otherwise zero.
     partitions: u16,
     /// Whether too much awaits the confirmation of partition leaders.
@@ -89,6 +91,11 @@ impl RuleRunner {
     /// Sets the Unix time for the next runs.
     pub const fn set_time(&mut self, now_ns: i64) {
         self.state.now_ns = now_ns;
+    }
+
+    /// Makes no dead letters from now on, because a stream keeps the inputs.
+    pub const fn skip_dead_letters(&mut self) {
+        self.state.are_inputs_stored = true;
     }
 
     /// Has the next runs skip the actions that have succeeded for a dead letter. `None` for any other input.

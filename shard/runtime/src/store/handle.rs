@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use store_model::{BufferKey, Number, StoreState, VisitBuffer};
+use store_model::{BufferKey, DiskPressure, Number, StoreState, VisitBuffer};
 use store_rocks::{AppendListener, Store, VerifyCursor, WriteCallback};
 
 use super::StoreMetrics;
@@ -37,6 +37,15 @@ impl StoreHandle {
         let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let store = store.as_ref()?;
         Some(metrics(&store.stats(), store.space().ok().as_ref()))
+    }
+
+    /// How much of the disk budget is used.
+    #[must_use]
+    pub fn pressure(&self) -> DiskPressure {
+        let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        store
+            .as_ref()
+            .map_or(DiskPressure::Normal, |it| it.stats().space.pressure)
     }
 
     /// Calls `visit` for each entry of an action buffer, beginning at `start`. Blocks on disk I/O.

@@ -88,7 +88,9 @@ impl Run<'_> {
 
     #[cold]
     pub(super) fn handle_failure(&mut self, failure: RuleFailure, evaluation: &mut Evaluation<'_>) {
-        if let Some((reason, progress)) = failure.dead_letter {
+        if let Some((reason, progress)) = failure.dead_letter
+            && !self.state.are_inputs_stored
+        {
             self.keep_input(&reason, progress, evaluation);
         }
         self.report_error(failure.error, evaluation);
