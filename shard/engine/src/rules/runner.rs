@@ -35,6 +35,7 @@ pub struct RuleRunner {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent conditions")]
 struct State {
     /// The thread's slot in [`crate::RuleCounters`].
     slot: usize,
