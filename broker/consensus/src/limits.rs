@@ -17,3 +17,6 @@ pub const MESSAGE_BYTES_MAX: usize = 128 << 20;
 
 /// Reports that wait for the controller. Full: further ones are dropped, and their nodes repeat them.
 pub const REPORTS_MAX: usize = 1024;
+
+/// Maps before its parent that a recovered map remembers. Full: a copy of an older one is imported whole.
+pub(crate) const EARLIER_MAPS_MAX: usize = 16;

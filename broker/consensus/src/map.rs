@@ -47,11 +47,29 @@ pub struct CommittedMap {
     pub parent: Option<Parent>,
 }
 
+impl CommittedMap {
+    /// Whether it is the map `id`, or was recovered from that, so that its partitions continue their histories.
+    #[must_use]
+    pub fn continues(&self, id: MapId) -> bool {
+        self.lineage().any(|it| it == id)
+    }
+
+    /// Its ID, and those of the maps that it was recovered from.
+    pub(crate) fn lineage(&self) -> impl Iterator<Item = MapId> {
+        let parents = self.parent.iter();
+        let earlier = parents.flat_map(|it| core::iter::once(&it.id).chain(&it.earlier));
+        core::iter::once(&self.id).chain(earlier).copied()
+    }
+}
+
 /// The origin of a recovered map.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Parent {
     /// The previous map.
     pub id: MapId,
+    /// The maps before that one, latest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) earlier: Vec<MapId>,
     /// The IDs of the nodes whose copies continue under the new map.
     pub survivors: Vec<String>,
     /// Version 0.6.0 requires this field, and deletes its copies if it is set. So it is set only after a handover.

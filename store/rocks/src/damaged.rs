@@ -13,7 +13,7 @@ use crate::checkpoint::sync_folder;
 use crate::data_dir::STORE;
 use crate::incident::Incident;
 use crate::limits::{REFILLS_PER_DAY_MAX, VERIFY_STEP_BYTES};
-use crate::open::{RECORDS, lock, stored_format};
+use crate::open::{CURRENT, RECORDS, database_error, lock, salvage_log, stored_format};
 use crate::partitions::{clear_lost, is_lost, mark};
 use crate::rebuild::{WORK, damage_cause, request_rebuild, withdraw_request};
 use crate::repair::restore_meta;
@@ -92,6 +92,8 @@ impl DamagedStore {
             return Err(OpenError::RepeatedDamage { reports }.into());
         }
         clear(&work)?;
+        // The log may have entries of the action buffers beyond its damage.
+        salvage_log(folder)?;
         let empty = Database::open_tables(folder, work.clone(), Options::default(), None)?;
         let is_complete = copy_buffers(&records, &empty)?;
         restore_meta(&empty)?;
@@ -123,7 +125,11 @@ fn copy_buffers(records: &Path, to: &Database) -> Result<bool, RepairError> {
     let name = Family::Buffers.name();
     let Ok(old) = open(&["default", name]) else {
         // Without a manifest, no table can be told to be theirs.
-        return Ok(open(&["default"]).is_err());
+        let error = open(&["default"])
+            .err()
+            .map(|it| database_error(records, &it));
+        let has_current = records.join(CURRENT).try_exists()?;
+        return Ok(!has_current || matches!(error, Some(OpenError::Damaged { .. })));
     };
     let family = old.cf_handle(name).expect("it was opened by this name");
     for record in old.iterator_cf(family, IteratorMode::Start) {

@@ -38,16 +38,19 @@ impl Incident {
         _ = fs::remove_file(self.0.with_extension(REPORT));
     }
 
+    /// Counts the repairs that were completed, and so have a report.
     pub(crate) fn count_of_last_day(database: &Path) -> usize {
-        let is_recent = |found: &fs::Metadata| {
+        let is_recent = |found: fs::Metadata| {
             let age = found.modified().ok().and_then(|it| it.elapsed().ok());
             found.is_dir() && age.is_none_or(|age| age < Duration::from_hours(24))
         };
         let entries = fs::read_dir(Self::folder_of(database))
             .into_iter()
             .flatten();
-        let found = entries.filter_map(|entry| entry.ok()?.metadata().ok());
-        found.filter(is_recent).count()
+        let paths = entries.flatten().map(|entry| entry.path());
+        paths
+            .filter(|it| it.with_extension(REPORT).exists() && it.metadata().is_ok_and(is_recent))
+            .count()
     }
 
     pub(crate) fn originals(&self) -> &Path {

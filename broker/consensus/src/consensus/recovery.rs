@@ -11,6 +11,7 @@ use tracing::warn;
 
 use super::{ATTEMPT_TIME, Consensus, LEADER_TIME, Shared};
 use crate::group::{Group, Status};
+use crate::limits::EARLIER_MAPS_MAX;
 use crate::network::{MemberRequest, Request, call};
 use crate::store::lock;
 use crate::{CommittedMap, Parent, State};
@@ -217,8 +218,10 @@ impl CommittedMap {
             .filter_map(|it| NodeId::parse(it))
             .collect();
         Arc::make_mut(&mut self.map).recover(&ids, is_current);
+        let earlier = self.lineage().skip(1).take(EARLIER_MAPS_MAX).collect();
         self.parent = Some(Parent {
             id: self.id,
+            earlier,
             is_lossless: survivors.is_empty(),
             survivors,
         });

@@ -141,18 +141,23 @@ impl Imports {
     async fn import_all(&self, transfer: &Transfer, map: MapId) -> io::Result<()> {
         let data_dir = self.data_dir.clone();
         let folders = spawn_blocking(move || ImportSource::list(&data_dir)).await??;
+        let mut provisional = Vec::new();
         for folder in &folders {
             info!(code = "import_started", source = %folder.display(), "Importing data into the partitions");
-            transfer
-                .send_source(folder.clone(), ImportPhase::Sessions, map)
-                .await?;
+            let sent = transfer.send_source(folder.clone(), ImportPhase::Sessions, map, true);
+            if sent.await?.is_provisional {
+                provisional.push(folder.clone());
+            }
         }
         self.state
             .send_modify(|state| state.is_pending &= state.map_id() != Some(map));
+        for folder in provisional {
+            let sent = transfer.send_source(folder, ImportPhase::Sessions, map, false);
+            sent.await?;
+        }
         for folder in folders {
-            let is_salvage = transfer
-                .send_source(folder.clone(), ImportPhase::Messages, map)
-                .await?;
+            let sent = transfer.send_source(folder.clone(), ImportPhase::Messages, map, false);
+            let is_salvage = sent.await?.is_salvage;
             let retire = if is_salvage {
                 ImportSource::quarantine
             } else {

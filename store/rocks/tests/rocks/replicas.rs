@@ -141,8 +141,8 @@ fn a_zeroed_sector_costs_its_block_and_the_table_is_kept() {
         report.contains("blocks: 1, of which unreadable: 1"),
         "{report}"
     );
-    let list = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
-    let originals = list(&kept).flat_map(|it| list(&it.path()));
+    let children = |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten();
+    let originals = children(&kept).flat_map(|it| children(&it.path()));
     assert!(originals.map(|it| fs::read(it.path()).ok()).eq([damaged]));
 }
 
@@ -214,7 +214,12 @@ fn a_rebuild_that_version_0_6_0_has_begun_is_completed_either_way() {
         let store = folder.path().join("store");
         request_rebuild(folder.path());
         fs::write(store.join("lost-data"), "incomplete\n").expect("the disk is writable");
-        for left in ["records.mended/scratch", "records.damaged/17"] {
+        for left in [
+            "records.mended/scratch",
+            "records.damaged/17",
+            "records.damaged/18",
+            "records.damaged/19",
+        ] {
             fs::create_dir_all(store.join(left)).expect("the disk is writable");
         }
         resolve(folder.path(), have_copies).expect("the disk is writable");

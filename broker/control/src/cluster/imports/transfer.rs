@@ -44,6 +44,14 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The pause after a leader has refused a chunk.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// The outcome of [`Transfer::send_source`].
+pub(super) struct Sent {
+    /// Whether a damaged copy was needed for any partition.
+    pub(super) is_salvage: bool,
+    /// Whether the partitions that were skipped may yet need the source.
+    pub(super) is_provisional: bool,
+}
+
 #[derive(Clone)]
 pub(super) struct Transfer {
     pub(super) state: watch::Receiver<State>,
@@ -66,29 +74,25 @@ impl Transfer {
     }
 
     /// Imports the sessions or the messages in `folder`, and returns once they are committed under
-    /// `map`. The result tells whether a damaged copy was needed for any partition.
+    /// `map`.
     pub(super) async fn send_source(
         &self,
         folder: PathBuf,
         phase: ImportPhase,
         map: MapId,
-    ) -> io::Result<bool> {
+        is_first_pass: bool,
+    ) -> io::Result<Sent> {
         let source = spawn_blocking(move || ImportSource::open(&folder)).await??;
         let origin = source
             .map()
             .and_then(|it| serde_json::from_slice::<MapId>(it).ok());
-        // A recovered map continues the history of its parent.
-        let parent = self
-            .state
-            .borrow()
-            .map
-            .as_ref()
-            .and_then(|it| Some(it.parent.as_ref()?.id));
-        let skipped = if origin.is_some_and(|it| it == map || Some(it) == parent) {
-            self.intact(&source, map).await?
-        } else {
-            BTreeSet::new()
-        };
+        let current = self.state.borrow().map.clone();
+        let (skipped, is_provisional) =
+            if origin.zip(current).is_some_and(|(id, it)| it.continues(id)) {
+                self.intact(&source, map, is_first_pass).await?
+            } else {
+                (BTreeSet::new(), false)
+            };
         let partitions = self.map(map)?.partition_count();
         let is_needed = skipped.len() < partitions.into();
         let is_salvage = is_needed && source.is_incomplete();
@@ -116,7 +120,10 @@ impl Transfer {
                 damaged, "An import has skipped damaged records"
             );
         }
-        Ok(is_salvage)
+        Ok(Sent {
+            is_salvage,
+            is_provisional,
+        })
     }
 
     /// The latest version of a map. Fails once this node no longer uses that map.
@@ -129,8 +136,14 @@ impl Transfer {
     }
 
     /// The partitions that have lost nothing since a copy of the current map was made. Another replica may yet report a
-    /// loss, so this waits until this node has caught up.
-    async fn intact(&self, source: &ImportSource, id: MapId) -> io::Result<BTreeSet<u16>> {
+    /// loss, so this waits until this node has caught up. A first pass for which the partitions are closed does not wait,
+    /// and then returns true.
+    async fn intact(
+        &self,
+        source: &ImportSource,
+        id: MapId,
+        is_first_pass: bool,
+    ) -> io::Result<(BTreeSet<u16>, bool)> {
         let node = self.rpc.nodes.own.node;
         let member = Member {
             node,
@@ -140,7 +153,10 @@ impl Transfer {
             let map = self.map(id)?;
             let last_epoch = |it: PartitionId| Epoch(source.last_entry(it.0).0);
             if let Some(intact) = intact_partitions(&map, member, last_epoch) {
-                return Ok(intact);
+                return Ok((intact, false));
+            }
+            if is_first_pass && map.importing().any(|it| it == node) {
+                return Ok((without_loss(&map, last_epoch), true));
             }
             sleep(RETRY_DELAY).await;
         }
@@ -208,10 +224,14 @@ fn intact_partitions(
             it.leader.is_some() || last_epoch(id) == Epoch(0)
         }
     });
+    (is_in_sync && map.is_live(member)).then(|| without_loss(map, last_epoch))
+}
+
+fn without_loss(map: &PartitionMap, last_epoch: impl Fn(PartitionId) -> Epoch) -> BTreeSet<u16> {
     let intact = map
         .partitions()
         .filter(|(id, it)| it.history.as_epoch() <= last_epoch(*id));
-    (is_in_sync && map.is_live(member)).then(|| intact.map(|(id, _)| id.0).collect())
+    intact.map(|(id, _)| id.0).collect()
 }
 
 #[cfg(test)]

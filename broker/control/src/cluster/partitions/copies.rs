@@ -12,7 +12,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::routing::post;
-use broker_consensus::{Applied, CommittedMap, MapId};
+use broker_consensus::{Applied, MapId};
 use cluster_link::NodeId;
 use hyper::{Request, StatusCode};
 use shard_replication::{Incarnation, Member, Partition, PartitionMap, Registration, Version};
@@ -93,7 +93,7 @@ impl Cluster {
                 store_id(id_file, id).await?;
             }
             let step = match Box::pin(self.consensus.current_map()).await {
-                Some(current) if continues(&current, id, own.node) => {
+                Some(current) if current.continues(id) => {
                     next_step(&current.map, own.node, &replies)
                 }
                 Some(current) if id != MapId::UNKNOWN || !was_member(&current.map, own) => {
@@ -137,19 +137,15 @@ impl Cluster {
     }
 }
 
-/// Whether the in-sync replicas of `current` have all that was committed in this node's copy of the map `id`.
-fn continues(current: &CommittedMap, id: MapId, own: NodeId) -> bool {
-    let is_lossless = || current.map.partitions().all(|(_, it)| it.history.0 == 0);
-    let parent = current.parent.as_ref().filter(|it| it.id == id);
-    current.id == id
-        || parent.is_some_and(|it| it.survivors.contains(&own.to_string()) || is_lossless())
-}
-
 fn next_step(map: &PartitionMap, own: NodeId, replies: &Replies) -> Step {
     let start = |id: &NodeId| map.live_node(*id).map(Registration::start);
     let is_intact = |id: &NodeId| start(id).is_some() && replies.get(id) == Some(&start(id));
-    // The map does not say what a node has held before it was removed.
-    let is_held = |it: &Partition| it.replicas.contains(&own) || map.registration(own).is_none();
+    // The map does not say what a node has held before it was removed, so it may have what any partition has lost.
+    let is_removed = map.registration(own).is_none();
+    if is_removed && map.partitions().any(|(_, it)| it.history.0 > 0) {
+        return Step::Keep;
+    }
+    let is_held = |it: &Partition| is_removed || it.replicas.contains(&own);
     let mut candidates = BTreeSet::new();
     for (_, partition) in map.partitions().filter(|(_, it)| is_held(it)) {
         let mut others = partition.isr.clone();
@@ -237,6 +233,13 @@ mod tests {
         map.apply(Command::Remove(OWN)).unwrap();
         assert_eq!(next_step(&map, OWN, &Replies::new()), Step::Ask(PEER));
         assert_eq!(after_reply(&map, 1), Step::Discard);
+    }
+
+    #[test]
+    fn an_empty_copy_does_not_replace_that_of_an_abandoned_node() {
+        let mut map = pair(1);
+        map.apply(Command::Abandon(OWN)).unwrap();
+        assert_eq!(after_reply(&map, 1), Step::Keep);
     }
 
     #[test]
