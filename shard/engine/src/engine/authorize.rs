@@ -197,8 +197,8 @@ impl AclHandler<'_> {
         let settings = self.clients.settings_at(key).clone();
         let names = (client.as_str(), connect.username.unwrap_or(""));
         let (text, action) = (will.topic.as_str(), RewriteAction::Publish);
-        let named = rewrite_and_mount(&settings.rewrite, "", text, action, names);
-        let mut topic = Cow::Borrowed(split_prefix(&named).1);
+        let rewritten = rewrite_and_mount(&settings.rewrite, "", text, action, names);
+        let mut topic = Cow::Borrowed(split_prefix(&rewritten).1);
         if settings.acl_sees_mountpoint {
             let identity = self.clients.identity(key, connect, (client, granted));
             topic.to_mut().insert_str(0, &identity.mount);

@@ -1,0 +1,1 @@
+import "../../assets/index-_ph0zHEu.js";

@@ -1,1 +1,0 @@
-import "../../assets/index-DKdbX9D6.js";
