@@ -211,7 +211,7 @@ async fn messages_reach_clients_on_all_shards() {
             r#"{"topic": "all/x", "payload": "one-of-all"}"#,
         )
         .await;
-    assert_eq!((status, response["id"].as_str().unwrap().len()), (200, 16));
+    assert_eq!((status, response["id"].as_str().unwrap().len()), (200, 32));
     let bulk = json!([{"topic": "own/1", "payload": "Zmlyc3Q=", "payload_encoding": "base64"},
         {"topic": "own/2", "payload": "second", "qos": 1}]);
     let (status, response) = broker

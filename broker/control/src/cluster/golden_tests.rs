@@ -26,14 +26,28 @@ const PURPOSES: [(Purpose, &[u8], &[u8]); 4] = [
 
 const INTRODUCTION: &[u8] = b"skein \x02\x01";
 
+/// The supported and the active feature level. Node 1 runs this version, and node 2 runs 0.6.0.
+const fn levels(node: u8) -> &'static [u8] {
+    if node == 1 {
+        b"\0\x04\0\x03"
+    } else {
+        b"\0\x03\0\x03"
+    }
+}
+
 /// Shard 1 of 2, in the first run of a node at feature level 3.
 fn identity(node: u8) -> Vec<u8> {
-    [&[node; 16][..], b"\0\0\0\0\0\0\0\x01\x01\0\x02\0\x03\0\x03"].concat()
+    [
+        &[node; 16][..],
+        b"\0\0\0\0\0\0\0\x01\x01\0\x02",
+        levels(node),
+    ]
+    .concat()
 }
 
 /// The node `n` of the cluster `c`, with link version 3 and feature level 3.
 fn introduction(node: u8) -> Vec<u8> {
-    [&[node; 16][..], b"\0\0\x01c\0\x01n\0\x03\0\x03\0\x03"].concat()
+    [&[node; 16][..], b"\0\0\x01c\0\x01n\0\x03", levels(node)].concat()
 }
 
 async fn connected() -> (TcpStream, TcpStream) {

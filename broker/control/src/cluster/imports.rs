@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use broker_consensus::{CommittedMap, MapId};
 use cluster_link::NodeId;
+use shard_replication::{PartitionMap, Version};
 use shard_runtime::StoreHandle;
 use store_rocks::{ImportPhase, ImportSource};
 use tokio::sync::watch;
@@ -42,6 +43,8 @@ struct State {
     /// The map that the shards follow.
     map: Option<CommittedMap>,
     is_pending: bool,
+    /// The last loss for which the sessions are imported, while a further one may still need them.
+    covered: Option<(MapId, Version)>,
     former_members: BTreeSet<NodeId>,
 }
 
@@ -63,6 +66,7 @@ impl Imports {
             };
             let state = watch::Sender::new(State {
                 map: None,
+                covered: None,
                 is_pending: !ImportSource::list(&data_dir)?.is_empty(),
                 former_members: former.iter().map(|it| it.id).collect(),
             });
@@ -94,6 +98,12 @@ impl Imports {
     /// Whether sessions remain to be imported.
     pub(super) fn is_pending(&self) -> bool {
         self.state.borrow().is_pending
+    }
+
+    /// Whether all sessions are back that the partitions of `map` lack.
+    pub(super) fn has_imported(&self, map: &CommittedMap) -> bool {
+        let state = self.state.borrow();
+        !state.is_pending || state.covered == Some((map.id, last_loss(&map.map)))
     }
 
     /// The peers that this node had before its first map.
@@ -138,25 +148,47 @@ impl Imports {
         }
     }
 
-    async fn import_all(&self, transfer: &Transfer, map: MapId) -> io::Result<()> {
-        let data_dir = self.data_dir.clone();
-        let folders = spawn_blocking(move || ImportSource::list(&data_dir)).await??;
-        let mut provisional = Vec::new();
-        for folder in &folders {
-            info!(code = "import_started", source = %folder.display(), "Importing data into the partitions");
-            let sent = transfer.send_source(folder.clone(), ImportPhase::Sessions, map, true);
-            if sent.await?.is_provisional {
-                provisional.push(folder.clone());
+    /// Imports the sessions of lost partitions whenever the map is closed for them, until no further loss can need them.
+    async fn import_sessions(
+        &self,
+        transfer: &Transfer,
+        map: MapId,
+        mut folders: Vec<PathBuf>,
+    ) -> io::Result<()> {
+        let (own, mut state) = (transfer.rpc.nodes.own.node, self.state.subscribe());
+        loop {
+            let covered = (map, last_loss(&*transfer.map(map)?));
+            for folder in core::mem::take(&mut folders) {
+                let sent = transfer.send_source(folder.clone(), ImportPhase::Sessions, map);
+                if sent.await?.is_provisional {
+                    folders.push(folder);
+                }
             }
+            if folders.is_empty() {
+                break;
+            }
+            self.state.send_modify(|it| it.covered = Some(covered));
+            let is_awaited = |it: &CommittedMap| {
+                (it.id, last_loss(&it.map)) == covered && it.map.importing().any(|id| id == own)
+            };
+            _ = state
+                .wait_for(|it| !it.map.as_ref().is_some_and(is_awaited))
+                .await;
         }
         self.state
             .send_modify(|state| state.is_pending &= state.map_id() != Some(map));
-        for folder in provisional {
-            let sent = transfer.send_source(folder, ImportPhase::Sessions, map, false);
-            sent.await?;
+        Ok(())
+    }
+
+    async fn import_all(&self, transfer: &Transfer, map: MapId) -> io::Result<()> {
+        let data_dir = self.data_dir.clone();
+        let folders = spawn_blocking(move || ImportSource::list(&data_dir)).await??;
+        for folder in &folders {
+            info!(code = "import_started", source = %folder.display(), "Importing data into the partitions");
         }
+        self.import_sessions(transfer, map, folders.clone()).await?;
         for folder in folders {
-            let sent = transfer.send_source(folder.clone(), ImportPhase::Messages, map, false);
+            let sent = transfer.send_source(folder.clone(), ImportPhase::Messages, map);
             let is_salvage = sent.await?.is_salvage;
             let retire = if is_salvage {
                 ImportSource::quarantine
@@ -169,4 +201,10 @@ impl Imports {
         }
         Ok(())
     }
+}
+
+/// The version in which a partition has last lost entries.
+fn last_loss(map: &PartitionMap) -> Version {
+    let histories = map.partitions().map(|(_, it)| it.history);
+    histories.max().unwrap_or(Version(0))
 }

@@ -104,10 +104,10 @@ impl Partitions {
             let mut importing = self.imports.former_members();
             if self.imports.is_pending() || follows.is_some() && current.is_none() {
                 importing.insert(own);
-            } else if current
-                .as_ref()
-                .is_some_and(|it| it.map.importing().any(|id| id == own))
-            {
+            }
+            if current.as_ref().is_some_and(|it| {
+                it.map.importing().any(|id| id == own) && self.imports.has_imported(it)
+            }) {
                 proposals.push(Command::Imported(own));
             }
             let report = Report {

@@ -72,10 +72,11 @@ def test_a_replay_repeats_no_output_that_has_succeeded(broker):
     assert watcher.payloads(3) == [b"#", b"all end", b"end"]
 
 
+@pytest.mark.config({"rewrite": [{"source_topic": "later/#", "re": "^later/(.+)$", "dest_topic": "$delayed/$1"}]})
 def test_a_republish_to_a_topic_that_the_broker_refuses_is_a_dead_letter(broker):
     watcher = watch(broker)
     rule(broker, CORRECTED, republish("${payload}"))
-    topics = ["a/" * 128 + "a", "$SYS/a", "$delayed/soon/a", "$delayed/1/$SYS/a"]
+    topics = ["a/" * 128 + "a", "$SYS/a", "$delayed/soon/a", "$delayed/1/$SYS/a", "later/soon/a"]
     publish(broker, *topics, "$delayed/0/out/1")
     assert watcher.payloads(1) == [b"$delayed/0/out/1"]
     assert payloads(broker) == topics

@@ -19,6 +19,7 @@ use super::effects::{
 };
 use super::lineage::Lineage;
 use super::order_key::order_key;
+use super::rewrite::rewrite_mounted;
 use super::set::{BufferTarget, RuleAction, RuleEntry, RuleMode, RuleOptions, RuleSet};
 use crate::limits::{
     RULE_DEPTH_MAX, RULE_JOB_BYTES_MAX, RULE_JOB_MESSAGES_MAX, RULE_REPORT_BYTES_PER_SECOND_MAX,
@@ -65,7 +66,7 @@ struct State {
 /// The evaluation of one rule on one event.
 struct Run<'a> {
     entry: &'a RuleEntry,
-    options: &'a RuleOptions,
+    set: &'a RuleSet,
     lineage: Lineage,
     /// What `effects` had used before the first rule ran on the event.
     used_before: (usize, usize),
@@ -165,7 +166,7 @@ impl RuleRunner {
         let mut run_one = |entry, lineage, effects: &mut RuleEffects| {
             let mut run = Run {
                 entry,
-                options: &set.options,
+                set,
                 lineage,
                 used_before,
                 order_by,
@@ -396,7 +397,13 @@ impl Run<'_> {
             ));
         }
         let message = republish.render_with(output, self.state.is_lenient)?;
-        if let Some(why) = self.options.topic_limits.refusal(message.topic.as_str()) {
+        let (rewrite, client) = (
+            self.set.rewrite.load(),
+            if is_direct { "" } else { &self.entry.id },
+        );
+        let rewritten = |topic: &str| rewrite_mounted((&rewrite.0, rewrite.1), topic, client);
+        let limits = self.set.options.topic_limits;
+        if let Some(why) = limits.refusal(message.topic.as_str(), rewritten) {
             return Err(Failure::Failed(format!("republish: {why}")));
         }
         let lineage = Lineage {

@@ -24,16 +24,25 @@ impl Default for TopicLimits {
 }
 
 impl TopicLimits {
-    /// Why a rule cannot publish to `topic`, if it cannot.
+    /// Why a rule cannot publish to `topic`, or to what `rewrite` makes of it.
     #[inline]
-    pub(super) fn refusal(self, topic: &str) -> Option<&'static str> {
+    pub(super) fn refusal(
+        self,
+        topic: &str,
+        rewrite: impl FnOnce(&str) -> Option<String>,
+    ) -> Option<&'static str> {
         if !is_within(topic, self.bytes_max, self.levels_max) {
-            Some("the topic exceeds `mqtt.max_topic_length` or `mqtt.max_topic_levels`")
-        } else if topic.starts_with('$') {
-            self.refusal_of_prefix(topic)
-        } else {
-            None
+            return Some("the topic exceeds `mqtt.max_topic_length` or `mqtt.max_topic_levels`");
         }
+        self.refusal_of_prefix(topic).or_else(|| {
+            let target = split_delayed(topic).map_or(topic, |it| it.1.as_str());
+            let rewritten = rewrite(target)?;
+            let effective = [&topic[..topic.len() - target.len()], &rewritten].concat();
+            if TopicRef::new(&effective).is_err() {
+                return Some("the rewritten topic is invalid");
+            }
+            self.refusal_of_prefix(&effective)
+        })
     }
 
     fn refusal_of_prefix(self, mut topic: &str) -> Option<&'static str> {

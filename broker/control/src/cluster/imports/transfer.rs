@@ -80,7 +80,6 @@ impl Transfer {
         folder: PathBuf,
         phase: ImportPhase,
         map: MapId,
-        is_first_pass: bool,
     ) -> io::Result<Sent> {
         let source = spawn_blocking(move || ImportSource::open(&folder)).await??;
         let origin = source
@@ -89,7 +88,7 @@ impl Transfer {
         let current = self.state.borrow().map.clone();
         let (skipped, is_provisional) =
             if origin.zip(current).is_some_and(|(id, it)| it.continues(id)) {
-                self.intact(&source, map, is_first_pass).await?
+                self.intact(&source, map, phase).await?
             } else {
                 (BTreeSet::new(), false)
             };
@@ -136,13 +135,13 @@ impl Transfer {
     }
 
     /// The partitions that have lost nothing since a copy of the current map was made. Another replica may yet report a
-    /// loss, so this waits until this node has caught up. A first pass for which the partitions are closed does not wait,
-    /// and then returns true.
+    /// loss, so this waits until this node has caught up. Sessions for which the partitions are closed do not wait,
+    /// and it then returns true.
     async fn intact(
         &self,
         source: &ImportSource,
         id: MapId,
-        is_first_pass: bool,
+        phase: ImportPhase,
     ) -> io::Result<(BTreeSet<u16>, bool)> {
         let node = self.rpc.nodes.own.node;
         let member = Member {
@@ -155,7 +154,7 @@ impl Transfer {
             if let Some(intact) = intact_partitions(&map, member, last_epoch) {
                 return Ok((intact, false));
             }
-            if is_first_pass && map.importing().any(|it| it == node) {
+            if phase == ImportPhase::Sessions && map.importing().any(|it| it == node) {
                 return Ok((without_loss(&map, last_epoch), true));
             }
             sleep(RETRY_DELAY).await;

@@ -103,7 +103,7 @@ impl RuleRunner {
             }
             let mut run = Run {
                 entry,
-                options: &set.options,
+                set,
                 lineage,
                 used_before,
                 order_by: "",

@@ -26,7 +26,7 @@ struct Pending {
 pub(crate) struct Expected {
     /// The number of its ring entry.
     pub(crate) entry: u64,
-    /// `None` for a message of the API or of a rule, which is never void.
+    /// `None` if it is never void, like a message of the API or of a rule.
     pub(crate) publisher: Option<ConnectionKey>,
     pub(crate) sent_at: Instant,
 }
@@ -53,6 +53,13 @@ impl Receipts {
     pub(crate) fn acknowledge(&mut self, node: ShardId, through: u64) {
         if let Some(Pending { frames, .. }) = self.0.get_mut(&node) {
             while frames.pop_front_if(|it| it.entry <= through).is_some() {}
+        }
+    }
+
+    /// Exempts the present frames of `nodes` from being void.
+    pub(crate) fn keep(&mut self, nodes: &ShardSet) {
+        for (_, pending) in self.0.iter_mut().filter(|(node, _)| nodes.contains(**node)) {
+            pending.frames.iter_mut().for_each(|it| it.publisher = None);
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_link::link::{DelayedFull, Rpc};
 use shard_replication::{PartitionId, PartitionMap, StoreEvent, StoreRequest};
 use store_model::{Event, StoredSession};
-use wire_message::{FilterTarget, Instant};
+use wire_message::{FilterTarget, Instant, ShardSet};
 use wire_mqtt::ReasonCode;
 
 use super::Replicated;
@@ -413,13 +413,16 @@ impl Engine {
         }
         let publishers = was_absent.then(|| self.void_unacknowledged());
         // Their successors confirm what was sent to former leaders, which is then acknowledged and must not be void.
-        for node in view
-            .destinations
-            .iter()
-            .filter(|it| it.last_leader_epoch.is_none())
-        {
-            self.cluster.receipts.acknowledge(node.id, u64::MAX);
-        }
+        let before = self.cluster.replication().producer.view();
+        let leads = |view: &View, id| {
+            view.destination(id)
+                .is_some_and(|it| it.last_leader_epoch.is_some())
+        };
+        let nodes = view.destinations.iter().map(|it| it.id);
+        let former: ShardSet = nodes
+            .filter(|id| leads(before, *id) && !leads(&view, *id))
+            .collect();
+        self.cluster.receipts.keep(&former);
         let state = self.cluster.replication();
         state.producer.set_view(view);
         state.claimant.restart_report();
