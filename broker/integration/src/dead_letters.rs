@@ -149,6 +149,12 @@ impl DeadLetters {
         self.queue.depth().entries
     }
 
+    /// The number of messages that this node has added since it started. In a cluster, other nodes may hold them.
+    #[must_use]
+    pub fn added(&self) -> u64 {
+        self.queue.depth().appended
+    }
+
     /// Checks that a replay would lose no message.
     ///
     /// # Errors

@@ -175,6 +175,8 @@ def test_the_dead_letters_of_a_rule_outlive_their_node(start, tmp_path, idle):
     for number, payload in enumerate(sent):
         publish(nodes[number % 3], payload, name=payload)
     await_metrics(nodes[0], RULE, {"dead_letters": len(sent)})
+    assert ok(nodes[0], "POST", f"{LETTERS}/replay")["remaining"] >= len(sent)
+    await_metrics(nodes[0], RULE, {"dead_letters": len(sent)})
     ok(nodes[0], "PUT", RULE, {"sql": CORRECTED})
     series = 'skein_rule_dead_letters{rule="r"}'
     *spared, victim = sorted(nodes, key=lambda node: node.metrics().get(series, 0))
