@@ -1,1 +1,0 @@
-import "../../assets/index-_ph0zHEu.js";

@@ -1,0 +1,1 @@
+import "../../assets/index-0AEcK8i9.js";
