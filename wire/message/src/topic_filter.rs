@@ -103,13 +103,15 @@ impl<'a> FilterRef<'a> {
         if topic.is_dollar() && matches!(self.0.as_bytes().first(), Some(b'+' | b'#')) {
             return false;
         }
-        let mut topic_levels = topic.levels();
-        for level in self.levels() {
-            if level == "#" {
+        // Levels are short, so splitting bytes costs less than a search in the text.
+        let is_slash = |byte: &u8| *byte == b'/';
+        let mut topic_levels = topic.as_str().as_bytes().split(is_slash);
+        for level in self.0.as_bytes().split(is_slash) {
+            if level == b"#" {
                 return true;
             }
             match topic_levels.next() {
-                Some(name) if level == "+" || level == name => {}
+                Some(name) if level == b"+" || level == name => {}
                 _ => return false,
             }
         }
