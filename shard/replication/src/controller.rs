@@ -170,12 +170,17 @@ impl Controller {
         let is_live = |id: &NodeId| map.is_live(self.heartbeats[id].1.registration.member);
         if !cut_off.iter().any(is_live) {
             self.connected_at = Some(now);
-        } else if self
-            .connected_at
-            .is_some_and(|at| now.since(at) < self.failover_timeout / 3)
-        {
-            // A node's links are reported one by one, and the first does not show which end is at fault.
-            cut_off.retain(|id| !is_live(id) || self.broken_links(*id) > 1);
+        } else if let Some(connected_at) = self.connected_at {
+            // A node's links are reported one by one, and the first does not show which end is at fault. The other end
+            // must also have reported after that wait, or it may have crashed.
+            let since = connected_at + self.failover_timeout / 3;
+            cut_off.retain(|id| {
+                !is_live(id)
+                    || self.other_ends(*id).count() > 1
+                    || self
+                        .other_ends(*id)
+                        .any(|it| self.heartbeats[&it].0 >= since)
+            });
         }
         for node in cut_off {
             self.exclusions.insert(node, Exclusion::CutOff);
@@ -191,11 +196,11 @@ impl Controller {
         }
     }
 
-    fn broken_links(&self, node: NodeId) -> usize {
+    /// The nodes with which a node has a broken link.
+    fn other_ends(&self, node: NodeId) -> impl Iterator<Item = NodeId> {
         let own = &self.heartbeats[&node].1;
-        self.remaining()
-            .filter(|it| it.is_cut_off_from(own))
-            .count()
+        let others = self.remaining().filter(|it| it.is_cut_off_from(own));
+        others.map(Heartbeat::node)
     }
 
     /// One end of each broken link. The end with replicas stays, or else the one with fewer broken links to nodes like

@@ -115,10 +115,14 @@ fn a_link_that_a_crash_breaks_is_blamed_on_the_silent_end() {
             controller.handle_heartbeat(heartbeat(node, &[]), Instant::ZERO);
         }
         controller.reconcile(&map, Instant::ZERO, &mut commands);
-        let now = Instant::ZERO + TIMEOUT / 3;
-        controller.handle_heartbeat(heartbeat(healthy, &[crashed]), now);
-        controller.handle_heartbeat(heartbeat(3, &[]), now);
-        controller.reconcile(&map, now, &mut commands);
+        // Its last heartbeat arrives after the link has broken.
+        controller.handle_heartbeat(heartbeat(crashed, &[]), Instant::ZERO + TIMEOUT / 5);
+        for now in [TIMEOUT / 3, TIMEOUT / 2].map(|it| Instant::ZERO + it) {
+            controller.handle_heartbeat(heartbeat(healthy, &[crashed]), now);
+            controller.handle_heartbeat(heartbeat(3, &[]), now);
+            controller.reconcile(&map, now, &mut commands);
+        }
+        commands.dedup();
         assert_eq!(commands, [Command::MarkFailed(member(crashed))]);
     }
 }
