@@ -4,6 +4,7 @@
 //! fails is named in the reply. Between nodes the caller travels in a header, which counts only on their authenticated connections.
 
 mod call;
+mod claims;
 #[cfg(test)]
 mod golden_tests;
 mod merge;
@@ -27,6 +28,7 @@ use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 
 pub(crate) use self::call::caller;
 use self::call::{Call, Query, RESPONSE_BYTES_MAX, Target};
+pub(crate) use self::claims::Claims;
 pub(crate) use self::merge::Merge;
 pub(crate) use self::routing::FanOut;
 use crate::auth::Caller;

@@ -23,7 +23,7 @@ macro_rules! declaration {
         #[allow(unused_imports, clippy::enum_glob_use, reason = "the words of a declaration")]
         use $crate::cluster::{FanOut::*, Merge::*};
         #[allow(unused_imports, clippy::enum_glob_use, reason = "the words of a declaration")]
-        use $crate::operation::{Access, AuditedRequests::*, Declaration};
+        use $crate::operation::{Access, AuditedRequests::*, Declaration, Precondition::*};
         Declaration {
             $($field: $value,)*
             ..Declaration::new(Access::$access, declaration!(@scope $scope), $cluster)
@@ -46,6 +46,7 @@ use crate::cluster::FanOut;
 
 /// The properties of an operation that the middleware acts on.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties")]
 pub(crate) struct Declaration {
     pub(crate) access: Access,
     pub(crate) scope: RequiredScope,
@@ -59,6 +60,12 @@ pub(crate) struct Declaration {
     pub(crate) is_websocket: bool,
     /// Whether the middleware must end the streamed response when its caller is revoked.
     pub(crate) ends_on_revocation: bool,
+    /// Whether it is below the route of a resource, but does not change it and can take long. Conditional writes don't wait for it.
+    pub(crate) is_long_running: bool,
+    /// Of a write: what `If-Match` is compared with.
+    pub(crate) precondition: Precondition,
+    /// Of a GET: the fields that can change without an edit, such as counters. They are not part of the `ETag`.
+    pub(crate) live_fields: &'static [&'static str],
 }
 
 impl Declaration {
@@ -72,6 +79,9 @@ impl Declaration {
             changes_database: false,
             is_websocket: false,
             ends_on_revocation: false,
+            is_long_running: false,
+            precondition: Precondition::OwnRoute,
+            live_fields: &[],
         }
     }
 
@@ -115,6 +125,17 @@ impl Access {
                 }
             }
     }
+}
+
+/// What the `If-Match` of a write is compared with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Precondition {
+    /// The tag of the GET of the same route, if that route has a PUT that one node handles.
+    OwnRoute,
+    /// The tag of the GET of this route below `/api/v5`, which has no path parameters.
+    TagOf(&'static str),
+    /// The tag of the operation's own dry run. The handler sets and checks it, and no other write runs meanwhile.
+    Handler,
 }
 
 /// Which requests are recorded in the audit log. The others are cancelled when the caller disconnects.

@@ -1,5 +1,6 @@
 //! What all handlers use: errors, extractors, pagination, times and bounded log files.
 
+mod entity_tag;
 pub(crate) mod error;
 mod extract;
 pub(crate) mod import_file;
@@ -9,6 +10,7 @@ mod pagination;
 mod subjects;
 pub(crate) mod time;
 
+pub(crate) use self::entity_tag::{EntityTag, IfMatch};
 pub use self::error::ErrorCode;
 pub(crate) use self::error::{Problem, run_blocking};
 pub(crate) use self::extract::{

@@ -17,13 +17,13 @@ use tokio::time::timeout;
 use super::merge::Merge;
 use super::{escape_non_ascii, report};
 use crate::auth::{Caller, Scope};
-use crate::request::{ErrorCode, Problem};
+use crate::request::{EntityTag, ErrorCode, Problem};
 
 /// Size limit of a node's response that is merged with others. Full: the node is reported as failed.
 pub(super) const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// Timeout for each node of a fan-out.
-const FAN_OUT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const FAN_OUT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout for a request that is forwarded to one node, such as a backup.
 const FORWARD_TIMEOUT: Duration = Duration::from_mins(10);
@@ -179,26 +179,37 @@ impl Target {
     async fn send(
         &self,
         broker: &BrokerHandle,
-        request: Request,
+        mut request: Request,
         next: Next,
         time: Duration,
     ) -> Result<Response, String> {
-        let Some(id) = self.id else {
+        if self.id.is_none() {
             return Ok(next.run(request).await);
-        };
-        if !self.is_up {
+        }
+        let headers = core::mem::take(request.headers_mut());
+        for name in [header::ACCEPT, header::CONTENT_TYPE, header::IF_MATCH] {
+            for value in headers.get_all(&name) {
+                request.headers_mut().append(name.clone(), value.clone());
+            }
+        }
+        let caller = request.extensions().get::<Caller>().cloned();
+        self.send_remote(broker, request, caller.as_ref(), time)
+            .await
+    }
+
+    /// Sends a request with all its headers to this target, which is another node.
+    pub(super) async fn send_remote(
+        &self,
+        broker: &BrokerHandle,
+        request: Request,
+        caller: Option<&Caller>,
+        time: Duration,
+    ) -> Result<Response, String> {
+        let Some(id) = self.id.filter(|_| self.is_up) else {
             return Err("it is down".to_owned());
-        }
+        };
         let (mut parts, body) = request.into_parts();
-        let headers = core::mem::take(&mut parts.headers);
-        for name in [header::ACCEPT, header::CONTENT_TYPE] {
-            parts.headers.extend(
-                headers
-                    .get(&name)
-                    .map(|value| (name.clone(), value.clone())),
-            );
-        }
-        write_caller(parts.extensions.get(), &mut parts.headers)?;
+        write_caller(caller, &mut parts.headers)?;
         parts.version = axum::http::Version::HTTP_11;
         let response = timeout(
             time,
@@ -379,6 +390,7 @@ impl Call {
     }
 
     async fn combine(&self, first: Response, others: Vec<NodeResponse>, merge: Merge) -> Response {
+        let tag = EntityTag::in_headers(first.headers());
         match NodeResponse::read(first).await {
             Ok(mut answer) => {
                 let is_incomplete = others.len() + 1 < self.targets.len();
@@ -386,7 +398,7 @@ impl Call {
                 if is_incomplete {
                     merge.mark_incomplete(&mut answer.json);
                 }
-                answer.into_response()
+                (tag, answer.into_response()).into_response()
             }
             Err(reason) => Problem::unavailable(reason).into_response(),
         }

@@ -35,6 +35,8 @@ pub(crate) struct Route {
     /// The schemas, the `OpenAPI` path and the handlers.
     pub(crate) parts: UtoipaMethodRouter<BrokerHandle>,
     declarations: Vec<(Method, Declaration)>,
+    /// The handler of GET.
+    reader: Option<ErasedHandler<BrokerHandle>>,
 }
 
 impl Route {
@@ -48,6 +50,9 @@ impl Route {
         for method in &methods {
             *router = core::mem::take(router).on(method.to_method_filter(), handler.clone());
             self.declarations.push((http_method(method), declaration));
+            if matches!(method, HttpMethod::Get) {
+                self.reader = Some(handler.clone());
+            }
         }
         paths.add_path_operation(path, methods, operation);
     }
@@ -84,6 +89,10 @@ impl Routes {
         for path in route.parts.1.paths.keys() {
             for (method, declaration) in &route.declarations {
                 self.declare(method.clone(), path, *declaration);
+            }
+            if let Some(reader) = route.reader.clone() {
+                self.declarations
+                    .add_reader(format!("{BASE}{path}"), reader);
             }
         }
         self.router = self.router.routes(route.parts);

@@ -1,11 +1,14 @@
 //! Finding the declaration that applies to a request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::http::Method;
+use broker_control::BrokerHandle;
 
-use super::{Access, Declaration};
+use super::{Access, Declaration, Precondition};
 use crate::cluster::FanOut;
+use crate::erased::ErasedHandler;
+use crate::request::BASE;
 
 /// For a request that matches no route. It gets 404 if the caller's role may use its method.
 const NO_ROUTE: Declaration = declaration!(access = Viewer, scope = None, cluster = Local);
@@ -18,19 +21,59 @@ const UNDECLARED: Declaration = declaration!(
 );
 
 /// The declarations of all operations, by route and method.
-#[derive(Debug, Default)]
-pub(crate) struct Declarations(BTreeMap<String, Vec<(Method, Declaration)>>);
+#[derive(Default)]
+pub(crate) struct Declarations {
+    operations: BTreeMap<String, Vec<(Method, Declaration)>>,
+    /// The handlers of GET.
+    readers: BTreeMap<String, ErasedHandler<BrokerHandle>>,
+}
 
 impl Declarations {
     pub(crate) fn add(&mut self, method: Method, route: &str, declaration: Declaration) {
-        let operations = self.0.entry(route.to_owned()).or_default();
+        let operations = self.operations.entry(route.to_owned()).or_default();
         operations.push((method, declaration));
     }
 
     pub(super) fn merge(&mut self, other: Self) {
-        for (route, operations) in other.0 {
-            self.0.entry(route).or_default().extend(operations);
+        for (route, operations) in other.operations {
+            self.operations.entry(route).or_default().extend(operations);
         }
+        self.readers.extend(other.readers);
+    }
+
+    pub(super) fn add_reader(&mut self, route: String, reader: ErasedHandler<BrokerHandle>) {
+        self.readers.insert(route, reader);
+    }
+
+    /// The handler of a route's GET.
+    pub(crate) fn reader(&self, route: &str) -> Option<ErasedHandler<BrokerHandle>> {
+        self.readers.get(route).cloned()
+    }
+
+    /// The route whose GET has the tag for the `If-Match` of a write, if there is one.
+    pub(crate) fn resource(&self, method: &Method, route: &str) -> Option<String> {
+        let operations = self.operations.get(route)?;
+        let find = |method: &Method| operations.iter().find(|(own, _)| own == method);
+        let (_, write) = find(method).filter(|_| !method.is_safe())?;
+        let resource = match write.precondition {
+            Precondition::OwnRoute => {
+                let (_, put) = find(&Method::PUT)?;
+                matches!(put.cluster, FanOut::Local).then(|| route.to_owned())
+            }
+            Precondition::TagOf(path) => Some(format!("{BASE}{path}")),
+            Precondition::Handler => None,
+        };
+        resource.filter(|it| self.readers.contains_key(it))
+    }
+
+    /// All routes whose GET has a tag.
+    pub(crate) fn resources(&self) -> BTreeSet<String> {
+        let mut resources = BTreeSet::new();
+        for (route, operations) in &self.operations {
+            let methods = operations.iter().map(|(method, _)| method);
+            resources.extend(methods.filter_map(|method| self.resource(method, route)));
+        }
+        resources
     }
 
     /// The declaration for a request. `route` is the full path with its placeholders, if one matched.
@@ -41,7 +84,7 @@ impl Declarations {
         let Some(route) = route else {
             return for_other_method(&(Method::GET, NO_ROUTE), method);
         };
-        let Some(operations) = self.0.get(route) else {
+        let Some(operations) = self.operations.get(route) else {
             return UNDECLARED;
         };
         let find = |method: &Method| operations.iter().find(|(own, _)| own == method);

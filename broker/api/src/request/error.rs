@@ -67,6 +67,8 @@ catalogue! {
     NotMatch = "NOT_MATCH", PRECONDITION_FAILED;
     /// No client is subscribed to the topic of the request
     NoSubscribers = "NO_SUBSCRIBERS", NOT_FOUND;
+    /// The resource has changed since it was read: `If-Match` does not name its current `ETag`
+    PreconditionFailed = "PRECONDITION_FAILED", PRECONDITION_FAILED;
     /// The request was sent, but no reply arrived in time
     ReplyTimeout = "REPLY_TIMEOUT", GATEWAY_TIMEOUT;
     /// A shard did not respond within a second, or its queue is full; try again

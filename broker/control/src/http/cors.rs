@@ -44,9 +44,14 @@ impl CorsPolicy {
         let cors = CorsLayer::new()
             .allow_origin(AllowOrigin::predicate(allowed))
             .allow_methods([Method::GET, Method::POST, Method::PUT, Method::DELETE])
-            .allow_headers([header::AUTHORIZATION, header::CONTENT_TYPE])
+            .allow_headers([
+                header::AUTHORIZATION,
+                header::CONTENT_TYPE,
+                header::IF_MATCH,
+            ])
             .expose_headers([
                 header::CONTENT_DISPOSITION,
+                header::ETAG,
                 header::RETRY_AFTER,
                 header::HeaderName::from_static("skein-failed-nodes"),
                 header::HeaderName::from_static("skein-ignored-parameters"),

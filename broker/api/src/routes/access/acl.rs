@@ -272,7 +272,7 @@ pub(crate) async fn show_rules_of_all(broker: BrokerHandle) -> Result<Json<OwnRu
     Ok(Json(OwnRules::new(RuleScope::All, "", &rules)))
 }
 
-declare!(replace_rules_of_all: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
+declare!(replace_rules_of_all: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true, precondition = TagOf("/authorization/sources/built_in_database/rules/all"));
 /// Set the ACL rules for all clients; by default they replace the existing ones
 #[utoipa::path(post, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", params(AddQuery), request_body = OwnRules, responses((status = 204, description = "Applied")))]
 pub(crate) async fn replace_rules_of_all(
@@ -285,7 +285,7 @@ pub(crate) async fn replace_rules_of_all(
     change(&broker, RulesChange::Set(lists, on_existing)).await
 }
 
-declare!(delete_rules_of_all: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
+declare!(delete_rules_of_all: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true, precondition = TagOf("/authorization/sources/built_in_database/rules/all"));
 /// Delete the ACL rules for all clients
 #[utoipa::path(delete, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_rules_of_all(broker: BrokerHandle) -> Result<StatusCode, Problem> {

@@ -80,7 +80,7 @@ pub(crate) async fn move_authenticator(
     Ok(StatusCode::NO_CONTENT)
 }
 
-declare!(reorder_authenticators: access = Administrator, scope = AccessControl, cluster = Local);
+declare!(reorder_authenticators: access = Administrator, scope = AccessControl, cluster = Local, precondition = TagOf("/authentication"));
 /// Set the order of all authenticators
 #[utoipa::path(put, path = "/authentication/order", tag = "Access", request_body = [AuthenticatorId], responses((status = 204, description = "Applied")))]
 pub(crate) async fn reorder_authenticators(

@@ -150,7 +150,7 @@ async fn probe(
     .await
 }
 
-declare!(probe_authenticator: access = Administrator, scope = AccessControl, cluster = Local);
+declare!(probe_authenticator: access = Administrator, scope = AccessControl, cluster = Local, is_long_running = true);
 /// Test the connection of an authenticator, without saving it
 #[utoipa::path(post, path = "/authentication/probe", tag = "Access", request_body = AccessEdit, responses((status = 200, body = BackendProbe)))]
 pub(crate) async fn probe_authenticator(
@@ -160,7 +160,7 @@ pub(crate) async fn probe_authenticator(
     probe(List::Authenticators, &context, edit).await
 }
 
-declare!(probe_acl_source: access = Administrator, scope = AccessControl, cluster = Local);
+declare!(probe_acl_source: access = Administrator, scope = AccessControl, cluster = Local, is_long_running = true);
 /// Test the connection of an ACL source, without saving it
 #[utoipa::path(post, path = "/authorization/probe", tag = "Access", request_body = AccessEdit, responses((status = 200, body = BackendProbe)))]
 pub(crate) async fn probe_acl_source(

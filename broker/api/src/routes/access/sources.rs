@@ -93,7 +93,7 @@ pub(crate) async fn move_acl_source(
     Ok(StatusCode::NO_CONTENT)
 }
 
-declare!(reorder_acl_sources: access = Administrator, scope = AccessControl, cluster = Local);
+declare!(reorder_acl_sources: access = Administrator, scope = AccessControl, cluster = Local, precondition = TagOf("/authorization/sources"));
 /// Set the order of all ACL sources
 #[utoipa::path(put, path = "/authorization/sources/order", tag = "Access", request_body = [AclSourceId], responses((status = 204, description = "Applied")))]
 pub(crate) async fn reorder_acl_sources(

@@ -140,7 +140,7 @@ pub(crate) async fn create_api_key(
     }))
 }
 
-declare!(show_api_key: access = Administrator, scope = Unrestricted, cluster = Local);
+declare!(show_api_key: access = Administrator, scope = Unrestricted, cluster = Local, live_fields = &["expired"]);
 /// Show an API key
 #[utoipa::path(get, path = "/api_key/{name}", tag = "Accounts", params(("name" = String, Path,)), responses((status = 200, body = ApiKey)))]
 pub(crate) async fn show_api_key(

@@ -152,7 +152,7 @@ pub(crate) async fn create_dashboard_user(
     Ok(Json(view(&new.username, &user)))
 }
 
-declare!(change_dashboard_user: access = Administrator, scope = Unrestricted, cluster = Local);
+declare!(change_dashboard_user: access = Administrator, scope = Unrestricted, cluster = Local, precondition = TagOf("/users"));
 /// Change the role or description of a dashboard user
 #[utoipa::path(put, path = "/users/{username}", tag = "Accounts", params(("username" = String, Path,)), request_body = DashboardUserChange, responses((status = 200, body = DashboardUser)))]
 pub(crate) async fn change_dashboard_user(
@@ -173,7 +173,7 @@ pub(crate) async fn change_dashboard_user(
     Ok(Json(view(&name, &user)))
 }
 
-declare!(delete_dashboard_user: access = Administrator, scope = Unrestricted, cluster = Local);
+declare!(delete_dashboard_user: access = Administrator, scope = Unrestricted, cluster = Local, precondition = TagOf("/users"));
 /// Delete a dashboard user, other than oneself and the last administrator
 #[utoipa::path(delete, path = "/users/{username}", tag = "Accounts", params(("username" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_dashboard_user(

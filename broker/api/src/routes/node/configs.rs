@@ -16,12 +16,12 @@ use axum::Json;
 use broker_config::{Changes, Effective, Origin, is_at_or_below};
 use broker_control::{ChangeError, Changed, ConfigChange};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::auth::{Role, Scope};
 use crate::cluster;
-use crate::request::{Body, ErrorCode, Parameters, Problem, time};
+use crate::request::{Body, EntityTag, ErrorCode, Parameters, Problem, time};
 use crate::routes::accounts;
 use crate::routes::context::Context;
 
@@ -252,11 +252,38 @@ fn visible_values(context: &Context) -> Vec<ConfigValue> {
     values.map(|value| ConfigValue::from(&value)).collect()
 }
 
+/// The tag of the values at or below `section`, or of all.
+///
+/// In a cluster it covers only the replicated changes, because files and the environment differ between nodes.
+async fn entity_tag(context: &Context, values: &[ConfigValue], section: Option<&str>) -> EntityTag {
+    let state = if context.broker.cluster().is_some() && !cluster::is_node_only() {
+        Some(context.broker.config_history(false).await)
+    } else {
+        None
+    };
+    let is_covered = |value: &&ConfigValue| {
+        let key = value.key.as_str();
+        let is_replicated = state.as_ref().is_none_or(|state| {
+            let ancestors = key.match_indices(['.', '[']).map(|(end, _)| &key[..end]);
+            matches!(value.origin, ConfigOrigin::Change { .. })
+                && ancestors
+                    .chain([key])
+                    .any(|it| state.values.contains_key(it))
+        });
+        let rest = section.map_or(Some(""), |section| key.strip_prefix(section));
+        is_replicated && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
+    };
+    let covered = values.iter().filter(is_covered);
+    let covered = covered.map(|it| (it.key.as_str(), &it.value));
+    EntityTag::of(json!(covered.collect::<BTreeMap<_, _>>()))
+}
+
 declare!(list_config: access = Viewer, scope = System, cluster = Local);
 /// List all effective configuration values with their origins
 #[utoipa::path(get, path = "/configs", tag = "Configuration", responses((status = 200, body = [ConfigValue])))]
-pub(crate) async fn list_config(context: Context) -> Json<Vec<ConfigValue>> {
-    Json(visible_values(&context))
+pub(crate) async fn list_config(context: Context) -> (EntityTag, Json<Vec<ConfigValue>>) {
+    let values = visible_values(&context);
+    (entity_tag(&context, &values, None).await, Json(values))
 }
 
 declare!(list_pending_config: access = Viewer, scope = System, cluster = Local);

@@ -174,7 +174,7 @@ pub(crate) async fn list_listeners(broker: BrokerHandle) -> Json<Vec<Listener>> 
     Json(all(&broker))
 }
 
-declare!(show_listener: access = Viewer, scope = System, cluster = Gather(Status));
+declare!(show_listener: access = Viewer, scope = System, cluster = Gather(Status), live_fields = &["node_status", "status.current_connections", "status.running", "status.tls"]);
 /// Show a listener
 #[utoipa::path(get, path = "/listeners/{id}", tag = "Listeners", params(("id" = String, Path,)), responses((status = 200, body = Listener)))]
 pub(crate) async fn show_listener(

@@ -79,7 +79,7 @@ pub(crate) async fn change_log_level(
     Ok(show_log_level(broker).await)
 }
 
-declare!(reload_config: access = Administrator, scope = System, cluster = Local);
+declare!(reload_config: access = Administrator, scope = System, cluster = Local, precondition = TagOf("/configs"));
 /// Reload the configuration
 #[utoipa::path(put, path = "/config/reload", tag = "Configuration", responses((status = 200, body = ConfigReport)))]
 pub(crate) async fn reload_config(broker: BrokerHandle) -> Result<Json<ConfigReport>, Problem> {

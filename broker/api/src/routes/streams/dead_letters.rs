@@ -42,7 +42,7 @@ pub(crate) async fn purge_queue_dead_letters(
     Ok(Json(DeadLetterChange { count, remaining }))
 }
 
-declare!(replay_queue_dead_letters: access = Administrator, scope = Connections, cluster = Local);
+declare!(replay_queue_dead_letters: access = Administrator, scope = Connections, cluster = Local, is_long_running = true);
 /// Deliver the dead letters of a queue again
 ///
 /// They move to the end of the queue, as far as its limits allow.

@@ -51,7 +51,7 @@ pub(crate) struct ReplayProgress {
     end: u64,
 }
 
-declare!(replay_stream: access = Administrator, scope = DataIntegration, cluster = Local);
+declare!(replay_stream: access = Administrator, scope = DataIntegration, cluster = Local, is_long_running = true);
 /// Replay a stream through a rule
 ///
 /// One request works for about two seconds. Repeat it until `next` equals `end`.

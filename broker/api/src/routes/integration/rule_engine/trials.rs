@@ -170,7 +170,7 @@ pub(crate) struct DryRunReport {
     differences: Vec<DryRunDifference>,
 }
 
-declare!(dry_run_rule: access = Administrator, scope = DataIntegration, cluster = Local);
+declare!(dry_run_rule: access = Administrator, scope = DataIntegration, cluster = Local, is_long_running = true);
 /// Compare a changed statement with a rule on live traffic
 ///
 /// The changed statement runs no actions, and the rule goes on as it is.

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use axum::Json;
 use serde_json::Value;
 
-use super::{ConfigQuery, ConfigReport, ConfigValue, change, changes_from_body, visible_values};
-use crate::request::{Body, Parameters, PathParams, Problem};
+use super::{
+    ConfigQuery, ConfigReport, ConfigValue, change, changes_from_body, entity_tag, visible_values,
+};
+use crate::request::{Body, EntityTag, Parameters, PathParams, Problem};
 use crate::routes::context::Context;
 
 /// The entry of `tree` at a path such as `b."c.d"[0].e`, which is created if it is missing.
@@ -83,8 +85,11 @@ declare!(show_section: access = Viewer, scope = System, cluster = Local);
 pub(crate) async fn show_section(
     context: Context,
     PathParams(name): PathParams,
-) -> Result<Json<Value>, Problem> {
-    read(&context, &name)
+) -> Result<(EntityTag, Json<Value>), Problem> {
+    // The tag comes first: if a change lands in between, the tag is stale and not the values.
+    let values = visible_values(&context);
+    let tag = entity_tag(&context, &values, Some(&name)).await;
+    Ok((tag, read(&context, &name)?))
 }
 
 declare!(change_section: access = Administrator, scope = System, cluster = Local);
