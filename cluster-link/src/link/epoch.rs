@@ -48,6 +48,13 @@ impl EpochRange {
         Self { last: 0, ..self }
     }
 
+    /// This range without the unreplicated sessions.
+    #[must_use]
+    pub fn only_leaders(self) -> Self {
+        let first = self.first.max(1);
+        Self { first, ..self }
+    }
+
     /// Whether it selects a leader epoch, or with `None` the unreplicated sessions.
     #[must_use]
     #[inline]

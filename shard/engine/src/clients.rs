@@ -10,6 +10,7 @@ mod identity;
 mod ingress;
 mod park;
 
+mod catch_up;
 mod cluster_sessions;
 mod compatibility;
 mod connection;

@@ -2,6 +2,7 @@
 
 import json
 import signal
+import time
 from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
@@ -157,3 +158,22 @@ def test_a_resumed_node_does_not_deliver_what_its_clients_have_repeated_elsewher
     wait_until_replicated(nodes)
     assert victim.client("last").publish("valve/last", "last", 1).code == 0
     assert collect(survivor, valve_id, 1) == ["last"]
+
+
+def test_a_resumed_node_merges_the_backlogs_of_its_clean_subscribers(start, tmp_path, idle):
+    *others, victim = nodes = form(start, tmp_path, idle)
+    valve = victim.client("valve")
+    valve.subscribe(("valve", 1))
+    victim.expect_log("shard_overloaded")
+    suspend(victim)
+    try:
+        wait_until_replicated(others)
+        for number in range(20):
+            with others[number % 2].client("controller") as client:
+                assert client.publish("valve", str(number), 1).code == 0
+            # The backlogs are merged by a clock that counts milliseconds.
+            time.sleep(0.002)
+    finally:
+        victim.process.send_signal(signal.SIGCONT)
+    wait_until_replicated(nodes)
+    assert valve.payloads(20) == [b"%d" % number for number in range(20)]

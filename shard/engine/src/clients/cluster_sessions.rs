@@ -10,6 +10,7 @@ use shard_replication::ClaimNumber;
 use shard_session::Will;
 use wire_message::{ClientId, PublisherId};
 
+use super::catch_up::CatchUp;
 use super::delivery_filter::DeliveryFilter;
 use super::{Clients, Session};
 use crate::interface::Evacuation;
@@ -27,6 +28,8 @@ pub(crate) struct ClusterSessions {
     has_outbox: bool,
     /// Whether publishes may have to wait because the shard has been paused.
     is_holding_input: bool,
+    /// `Some` while messages for clean sessions wait for the backlogs of an absence.
+    catch_up: Option<Box<CatchUp>>,
     /// At most one for each copy that this shard has made.
     ended_wills: VecDeque<EndedWill>,
     /// The address of the listener that has accepted each tunneled connection, unless this node's has the same.
@@ -48,11 +51,31 @@ impl Clients {
             self.update_fast_path();
         }
     }
+
+    /// Replaces the catch-up, which the fast path would overtake.
+    pub(crate) fn replace_catch_up(&mut self, new: Option<Box<CatchUp>>) -> Option<Box<CatchUp>> {
+        let old = core::mem::replace(&mut self.cluster.catch_up, new);
+        self.update_fast_path();
+        old
+    }
 }
 
 impl ClusterSessions {
     pub(crate) const fn is_holding_input(&self) -> bool {
         self.is_holding_input
+    }
+
+    pub(crate) fn catch_up(&self) -> Option<&CatchUp> {
+        self.catch_up.as_deref()
+    }
+
+    /// Whether a catch-up has messages to deliver, or is over.
+    pub(crate) fn is_releasing(&self) -> bool {
+        self.catch_up().is_some_and(CatchUp::is_releasing)
+    }
+
+    pub(crate) fn catch_up_mut(&mut self) -> Option<&mut CatchUp> {
+        self.catch_up.as_deref_mut()
     }
 
     /// The number of a clean session's claim, or `None` for a session that runs on its partition's leader.

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_link::link::{DeliveryTag, Epoch, MessageIdentity, ProducerId, ProducerNumber};
+use cluster_link::link::{
+    DeliveryTag, Epoch, EpochRange, MessageIdentity, ProducerId, ProducerNumber,
+};
 use shard_replication::{PartitionId, PartitionMap};
 use store_model::{Number, Operation, PutSequence};
 
@@ -48,9 +50,25 @@ impl DeliveryFilter {
         self.tag = Some(tag);
     }
 
+    pub(crate) const fn is_active(&self) -> bool {
+        self.tag.is_some()
+    }
+
     /// Whether a partition gets the current message, which is addressed to it.
     pub(crate) fn admits_partition(&mut self, partition: PartitionId) -> bool {
         self.admit(Some(partition.0))
+    }
+
+    /// Keeps the current message from unreplicated sessions, and returns whether it was for them.
+    pub(crate) fn take_unreplicated(&mut self) -> bool {
+        let is_admitted = self.admit(None);
+        let all = DeliveryTag {
+            epochs: EpochRange::ALL,
+            ..DeliveryTag::default()
+        };
+        let epochs = &mut self.tag.get_or_insert(all).epochs;
+        *epochs = epochs.only_leaders();
+        is_admitted
     }
 
     /// Whether a session gets the current message.
@@ -59,7 +77,6 @@ impl DeliveryFilter {
         self.tag.is_none() || self.admit(session.partition())
     }
 
-    #[inline(never)]
     /// Raises a producer's number outside a delivery, and returns the previous one.
     pub(crate) fn raise(&mut self, partition: u16, to: MessageIdentity) -> Option<ProducerNumber> {
         let key = (Some(partition), to.producer);

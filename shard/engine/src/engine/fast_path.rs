@@ -70,6 +70,7 @@ impl Clients {
             && !self.generations.has_rewrites()
             && !self.cluster.has_outbox()
             && !self.cluster.is_holding_input()
+            && self.cluster.catch_up().is_none()
             && self.memory.pressure() < MemoryPressure::Critical
             && !self.authorizer.is_traced()
             && !self.rules.needs_general_path();

@@ -32,7 +32,7 @@ pub(crate) struct Envelope<'a> {
     pub(crate) outbox_record: Option<Number>,
     /// Whether a client waits for durability.
     pub(crate) is_urgent: bool,
-    /// That client's connection, if the message is its own PUBLISH.
+    /// That client's connection, if the message is its own PUBLISH or a rule's output for it.
     pub(crate) waiting_publisher: Option<ConnectionKey>,
     /// Whether the broker has yet to accept the message, so that the disk budget applies.
     pub(crate) is_new: bool,

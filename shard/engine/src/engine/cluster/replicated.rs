@@ -22,6 +22,7 @@
 mod absence;
 mod addressed;
 mod buffers;
+mod catch_up;
 mod claimant;
 mod claims;
 mod confirmations;
@@ -388,7 +389,8 @@ impl Engine {
         }
         let is_busy = !self.cluster.replication().is_idle()
             || self.cluster.has_proxy_work()
-            || self.clients.cluster.has_ended_wills();
+            || self.clients.cluster.has_ended_wills()
+            || self.clients.cluster.is_releasing();
         if is_busy {
             self.advance_replication(now, out);
         }
@@ -414,6 +416,9 @@ impl Engine {
         if self.clients.cluster.has_ended_wills() {
             self.replicated_wills().delete_ended();
         }
+        if self.clients.cluster.is_releasing() {
+            self.continue_catch_up(now, out);
+        }
         self.retransmit(now, out);
         let state = self.cluster.replication();
         state.advance_outbox(&mut self.clients, &mut self.internal);
@@ -430,7 +435,10 @@ impl Engine {
 
     pub(super) fn has_replication_work(&self) -> bool {
         self.cluster.replicated.as_ref().is_some_and(|it| {
-            it.store.has_events() || it.unloading.is_some() || self.cluster.has_proxy_work()
+            it.store.has_events()
+                || it.unloading.is_some()
+                || self.cluster.has_proxy_work()
+                || self.clients.cluster.is_releasing()
         })
     }
 
@@ -456,6 +464,9 @@ impl Engine {
             state.copy_requests.retry(&mut state.store);
             self.check_isolation(now);
             self.tick_hold(now, out);
+            if let Some(catch_up) = self.clients.cluster.catch_up_mut() {
+                catch_up.tick(self.cluster.replication().has_rejoined(), now);
+            }
             self.resume_unplaced(out);
             self.retry_claims(now, out);
             self.replicated_wills().publish_due();

@@ -124,7 +124,10 @@ impl Engine {
         match entry {
             RingMessage::Barrier(id) => self.barrier(AfterBarrier::Reply(from, id), now, out),
             RingMessage::Rpc(envelope) => self.handle_rpc(envelope.address, envelope.rpc, now, out),
-            RingMessage::NodeReconnected(peer) => self.restart_replica_repair(peer),
+            RingMessage::NodeReconnected(peer) => {
+                self.expect_backlog();
+                self.restart_replica_repair(peer);
+            }
             RingMessage::NodeInterest(update) => self.handle_interest(*update, out),
             RingMessage::StoredBarrier(id) => self.cluster.begin_stored_barrier(from, id),
             RingMessage::StoredBarrierPassed(id) => self.end_stored_barrier(id, now, out),

@@ -50,7 +50,7 @@ impl Engine {
 
     /// Delivers the run of similar publishes at offset `at`. Returns its size and the number of
     /// unmatched publishes, or `None` without delivering if a session's subscriptions overlap,
-    /// a broadcast is involved, or an expiry interval may have to be reduced.
+    /// a broadcast or a catch-up is involved, or an expiry interval may have to be reduced.
     #[inline]
     fn packet_forwarded(
         &mut self,
@@ -60,7 +60,9 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<(usize, u32)> {
         let (clients, refused) = (&mut self.clients, &mut self.refused);
-        if !publish.properties.is_empty() && packets.has_aged(clients.now) {
+        if !publish.properties.is_empty() && packets.has_aged(clients.now)
+            || clients.cluster.catch_up().is_some()
+        {
             return None;
         }
         let (routes, index) = self.router.routes_mut();

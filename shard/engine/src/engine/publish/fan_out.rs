@@ -42,6 +42,9 @@ impl Engine {
         if matches.is_empty() || self.is_expired(envelope.message(), now) {
             return !matches.is_empty();
         }
+        if self.clients.cluster.catch_up().is_some() {
+            return self.deliver_in_catch_up(envelope, matches, stored, now, out);
+        }
         self.budget.charge(matches.len());
         if self.broadcasts.affect(matches, self.router.index()) {
             return self.deliver_paced(envelope, matches, stored, out);

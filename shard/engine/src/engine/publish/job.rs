@@ -71,6 +71,17 @@ impl Job {
         !matches!(self.requester, Requester::Internal(_))
     }
 
+    /// The client whose repetition of its PUBLISH would run the rules again, so that their outputs are void with it.
+    pub(crate) fn repeating_publisher(&self) -> Option<ConnectionKey> {
+        match self.requester {
+            Requester::Client(key, ack) => (ack.qos == Qos::AtLeastOnce).then_some(key),
+            Requester::Api(..)
+            | Requester::Control(_)
+            | Requester::Events
+            | Requester::Internal(_) => None,
+        }
+    }
+
     /// Whether a reply depends on its writes.
     pub(crate) fn is_urgent(&self) -> bool {
         match self.requester {

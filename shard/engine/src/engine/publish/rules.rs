@@ -354,6 +354,7 @@ impl Engine {
                 continue;
             }
             envelope.is_urgent = job.is_urgent();
+            envelope.waiting_publisher = job.repeating_publisher();
             let is_simple =
                 !message.retain() && routed < PUMP_MESSAGES_MAX && !self.cluster.is_warming_up(now);
             let routed = is_simple.then(|| self.route(&mut envelope, None, Scope::All, now, out));

@@ -275,7 +275,12 @@ impl OutboundLink {
         self.release_frames();
         self.update_expiry(now);
         // A client that received these QoS 0 messages elsewhere may reconnect to that node before the link resumes.
-        Some(self.sender.contents_mut().map(void_qos0_publishes).sum())
+        Some(self.void_qos0())
+    }
+
+    /// Drops the buffered QoS 0 messages, and returns their number.
+    pub(super) fn void_qos0(&mut self) -> u64 {
+        self.sender.contents_mut().map(void_qos0_publishes).sum()
     }
 
     /// Frees acknowledged frames, and updates the others after a reconnect.

@@ -26,7 +26,7 @@ struct Pending {
 pub(crate) struct Expected {
     /// The number of its ring entry.
     pub(crate) entry: u64,
-    /// `None` if it is never void, like a message of the API or of a rule.
+    /// `None` if it is never void, like a message of the API.
     pub(crate) publisher: Option<ConnectionKey>,
     pub(crate) sent_at: Instant,
 }
@@ -89,6 +89,9 @@ impl Receipts {
         };
         let first = frames.iter().take_while(|it| is_void(it));
         let publishers: BTreeSet<_> = first.filter_map(|it| it.publisher).collect();
+        if publishers.is_empty() {
+            return Vec::new();
+        }
         let is_theirs =
             |frame: &Expected| frame.publisher.is_some_and(|it| publishers.contains(&it));
         let void = frames.iter().copied().filter(is_theirs).collect();

@@ -59,6 +59,9 @@ impl Engine {
                 is_given_up || state.is_some_and(|it| it.was_apart_after(frame.sent_at))
             });
             link.void_frames(&void);
+            if has_reconnected && state.is_some_and(|it| it.is_recovering(now)) {
+                self.clients.counters.messages_nodes_dropped += link.void_qos0();
+            }
             publishers.extend(void.iter().filter_map(|it| it.publisher));
         }
         if !publishers.is_empty() {

@@ -168,6 +168,22 @@ impl Replicated {
         self.absence.is_recovering(now)
     }
 
+    /// Whether this shard has been in service, and now knows or suspects that it was marked as failed.
+    pub(super) fn is_returning(&self, now: Instant) -> bool {
+        let has_routed = self.producer.view().own_stamp().is_some();
+        has_routed && (self.is_recovering(now) || !self.is_live())
+    }
+
+    /// Whether it is in service under a map in which its node is live.
+    pub(super) fn has_rejoined(&self) -> bool {
+        self.is_in_service() && self.is_live()
+    }
+
+    fn is_live(&self) -> bool {
+        let map = self.store.map();
+        !self.is_excluded && map.is_none_or(|it| it.is_live(self.settings.member))
+    }
+
     /// Whether this shard has been absent or isolated at some point after `time`.
     pub(crate) fn was_apart_after(&self, time: Instant) -> bool {
         let absence = &self.absence;
@@ -199,9 +215,7 @@ impl Engine {
             return;
         }
         let state = self.cluster.replication();
-        let map = state.store.map();
-        let is_failed =
-            state.is_excluded || map.is_some_and(|it| !it.is_live(state.settings.member));
+        let is_failed = !state.is_live();
         let is_holding = state.absence.is_holding(now);
         self.clients.set_holding_input(is_holding);
         if is_failed || !is_holding {

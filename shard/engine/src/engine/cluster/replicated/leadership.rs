@@ -410,6 +410,9 @@ impl Engine {
         let was_absent = has_routed && !state.producer.is_live(state.settings.generation.stamp());
         if was_absent {
             state.note_absence(now);
+            if let Some(catch_up) = self.clients.cluster.catch_up_mut() {
+                catch_up.handle_rejoin(now);
+            }
         }
         let publishers = was_absent.then(|| self.void_unacknowledged());
         // Their successors confirm what was sent to former leaders, which is then acknowledged and must not be void.

@@ -30,7 +30,7 @@ pub(super) use self::late::LateCopies;
 pub(super) use self::update::{WillId, WillUpdate};
 
 impl Replicated {
-    fn is_in_service(&self) -> bool {
+    pub(super) fn is_in_service(&self) -> bool {
         self.readiness.stage() == Stage::Routing && !self.absence.is_isolated()
     }
 

@@ -76,7 +76,9 @@ impl Engine {
         };
         let message = Arc::clone(&item.message);
         let (scope, route, record) = (item.scope, item.route.take(), item.outbox_record);
-        let is_urgent = item.job.as_deref().is_some_and(Job::is_urgent);
+        // A record must stay until the nodes of clean subscribers have it, or a later leader's messages would overtake it.
+        let is_urgent = record.is_some() || item.job.as_deref().is_some_and(Job::is_urgent);
+        let publisher = item.job.as_deref().and_then(Job::repeating_publisher);
         let adds_data = item.job.as_deref().is_some_and(Job::is_new);
         let (is_stored, is_new) = (item.stored, record.is_none_or(|it| it.is_new()));
         if scope == Scope::All && is_new && item.job.is_none() && self.is_delayed(&message) {
@@ -90,7 +92,7 @@ impl Engine {
         }
         let mut envelope = Envelope::shared(&message, now);
         (envelope.is_urgent, envelope.outbox_record) = (is_urgent, record.map(|it| it.key.number));
-        envelope.is_new = adds_data;
+        (envelope.is_new, envelope.waiting_publisher) = (adds_data, publisher);
         let dedup = self.internal.dedup(key).cloned();
         envelope.dedup = dedup
             .as_ref()
