@@ -18,6 +18,7 @@ from replicated import (
     lose,
     store_session,
     suspend,
+    wait_for_partitions,
     wait_until_replicated,
     wait_until_serving,
 )
@@ -167,7 +168,7 @@ def test_a_resumed_node_merges_the_backlogs_of_its_clean_subscribers(start, tmp_
     victim.expect_log("shard_overloaded")
     suspend(victim)
     try:
-        wait_until_replicated(others)
+        wait_for_partitions(others, lambda it: not it["unavailable"], "the others have taken over", 60)
         for number in range(20):
             with others[number % 2].client("controller") as client:
                 assert client.publish("valve", str(number), 1).code == 0
