@@ -251,6 +251,8 @@ pub(crate) async fn unban_all(broker: BrokerHandle, uri: Uri) -> Result<StatusCo
 
 declare!(ban: access = Administrator, scope = Connections, cluster = Local, changes_database = true);
 /// Add a ban, and disconnect the clients that match it
+///
+/// It replaces an earlier one for the same value. An expired ban is refused.
 #[utoipa::path(post, path = "/banned", tag = "Bans", request_body = BanView, responses((status = 200, body = BanView)))]
 pub(crate) async fn ban(
     context: Context,
@@ -261,6 +263,12 @@ pub(crate) async fn ban(
     }
     let now = time::now();
     let ban = request.read(now)?;
+    if let Some(until) = ban.until.filter(|until| *until <= now) {
+        let until = time::seconds_text(until);
+        return Err(Problem::bad_request(format!(
+            "`until` is in the past: {until}"
+        )));
+    }
     context.broker.ban(vec![ban.clone()], now).await?;
     Ok(Json(ban.into()))
 }
