@@ -17,7 +17,7 @@ mod trace;
 
 pub use self::activity::{Activity, ActivityPage, ActivityQuery};
 pub use self::admin::{
-    AccessView, AdminQuery, AdminReply, AdminSubscription, ClientFilter, ClientView,
+    AccessView, AclProbe, AdminQuery, AdminReply, AdminSubscription, ClientFilter, ClientView,
     ConnectionView, CopyOutcome, DelayedId, DelayedView, ListCursor, ListPage, MessageView,
     MessagesOf, MessagesPage, PageRequest, PublishRequest, RetainedCopy, RetainedPage,
     RetainedView, SessionCopy, SlowState, SlowView, SubscriptionFilter, SubscriptionView,

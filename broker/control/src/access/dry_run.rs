@@ -9,10 +9,13 @@ use std::sync::mpsc::sync_channel;
 use std::time::Instant;
 
 use broker_access::{
-    Answer, AuthContext, AuthzStep, BackendId, Policy, Progress, Purpose, Request, Step,
+    Answer, AuthContext, AuthzStep, BackendId, Decider, Policy, Progress, Purpose, Request, Step,
 };
 use broker_backends::BackendRequest;
-use shard_engine::{AclRequest, AuthDecision, Credentials, Grant, OwnedPrincipal, Permission};
+use shard_engine::{
+    Access as _, AclRequest, AuthDecision, CredentialKind, Credentials, Grant, OwnedPrincipal,
+    Permission,
+};
 use wire_message::ClientId;
 use wire_mqtt::ReasonCode;
 
@@ -98,6 +101,73 @@ impl AccessChain {
             return LoginOutcome::without_tenant();
         }
         outcome
+    }
+
+    /// The grant of a client with these names, if it had the right password. No backend is queried. Blocks on the user database.
+    ///
+    /// If only a login could tell, as with a token, a backend or a certificate, it counts as an ordinary user.
+    ///
+    /// # Errors
+    ///
+    /// Why it can't connect with any password.
+    pub fn assume_login(
+        &self,
+        credentials: &Credentials,
+        is_isolated: bool,
+    ) -> Result<Grant, String> {
+        let (principal, now) = (unauthenticated(credentials), wall_time());
+        let kind = principal
+            .username
+            .map_or(CredentialKind::Nothing, |_| CredentialKind::Password);
+        let is_exempt = self.policy.authenticate(&principal, kind, now) == AuthDecision::Accept
+            || self
+                .policy
+                .is_exempt_from_authentication(&principal, kind, now);
+        let attributes = self.attributes.claimed(&auth_request(credentials, None));
+        let mut auth = auth_request(credentials, Some(&attributes));
+        auth.password = Some(b"".as_slice());
+        let context = AuthContext {
+            dynamic: &|name| self.dynamic.users.find(name).ok().flatten(),
+            compare: &|_| true,
+            ..AuthContext::at(now)
+        };
+        let is_local = |it: &Decider<'_>| {
+            matches!(
+                it,
+                Decider::User {
+                    scram_only: false,
+                    ..
+                }
+            )
+        };
+        let is_plain = |prefix: &&str| credentials.listener.starts_with(*prefix);
+        let is_conclusive = self
+            .chain
+            .deciders(&principal, &context)
+            .iter()
+            .all(is_local)
+            && ["tcp:", "ws:"].iter().any(is_plain)
+            && self.authenticating_hooks(credentials).is_none();
+        let mut progress = Progress::default();
+        let step = (!is_exempt).then(|| self.chain.advance(&auth, &mut progress, &context));
+        let mut grant = match step {
+            None => Grant::default(),
+            Some(Step::Done(Ok(grant))) => grant,
+            Some(Step::Done(Err(refusal))) if is_conclusive => {
+                let (progress, reason) = (Some(&progress), refusal.reason);
+                let event = authentication_event(self, credentials, progress, reason);
+                return Err(event.why.into());
+            }
+            Some(Step::Ask(..) | Step::Challenge(..) | Step::Done(Err(_))) => Grant {
+                is_user: principal.username.is_some(),
+                ..Grant::default()
+            },
+        };
+        if is_isolated && is_conclusive && !self.passes_isolation(credentials, &progress, &grant) {
+            return Err(LoginOutcome::without_tenant().reason);
+        }
+        grant.attributes = self.attributes.verified(&auth, &progress, &grant);
+        Ok(grant)
     }
 
     /// Whether a shard that isolates tenants would admit this authenticated client.

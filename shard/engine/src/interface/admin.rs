@@ -39,6 +39,8 @@ pub use self::messages::{
 pub enum AdminQuery {
     /// Connected clients as the ACL sees them: all, or the one with this ID. Answered with [`AdminReply::Access`].
     Access(PageRequest<Option<Box<str>>>),
+    /// What the ACL would be asked about a client's request. Answered with [`AdminReply::AclProbe`].
+    AclProbe(Box<AclProbe>),
     /// When clients were connected and active. Answered with [`AdminReply::Activity`].
     Activity(ActivityQuery),
     /// Count retained topics by branch. Answered with [`AdminReply::Branches`].
@@ -136,6 +138,8 @@ pub enum AdminQuery {
 pub enum AdminReply {
     /// The next clients. One with many subscriptions continues in the first row of the next page.
     Access(ListPage<AccessView>),
+    /// The request with its effective topic, and whether it can be filtered; or why the client or the topic is refused.
+    AclProbe(Result<(AclRequest, bool), ReasonCode>),
     /// Open or ended connections.
     Activity(ActivityPage),
     /// The next branches of retained topics.
@@ -222,6 +226,24 @@ impl PartialEq for AccessView {
 }
 
 impl Eq for AccessView {}
+
+/// A client, connected or not, and a request as it would send it.
+#[derive(Clone, Debug)]
+pub struct AclProbe {
+    /// Its identity after authentication.
+    pub principal: OwnedPrincipal,
+    /// The topic or filter has its prefixes, and is neither rewritten nor mounted.
+    pub request: AclRequest,
+}
+
+/// As for [`AccessView`], the client ID stands for the identity.
+impl PartialEq for AclProbe {
+    fn eq(&self, other: &Self) -> bool {
+        self.principal.client == other.principal.client && self.request == other.request
+    }
+}
+
+impl Eq for AclProbe {}
 
 /// A position in a shard's lists. An item that exists throughout a full scan is returned exactly
 /// once.

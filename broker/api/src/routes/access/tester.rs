@@ -7,16 +7,16 @@ use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use shard_engine::{
-    Access as _, AclRequest, AdminQuery, AdminReply, CredentialKind, Credentials, Grant,
-    OwnedPrincipal, PageRequest, Permission,
+    AclProbe, AclRequest, AdminQuery, AdminReply, CredentialKind, Credentials, OwnedPrincipal,
+    PageRequest, Permission,
 };
 use utoipa::{IntoParams, ToSchema};
-use wire_message::{ClientId, FilterRef, FilterTarget, TopicRef};
-use wire_mqtt::Version;
+use wire_message::{ClientId, FilterRef, TopicRef};
+use wire_mqtt::{ReasonCode, Version};
 
 use super::candidate::test_permit;
 use crate::request::{AuditNames, Audited, Body, Parameters, Problem, run_blocking};
-use crate::routes::clients::subscriptions::{parse_qos, without_share_prefix};
+use crate::routes::clients::subscriptions::parse_qos;
 use crate::routes::node::listeners;
 
 /// A client and its request.
@@ -105,9 +105,11 @@ pub(crate) struct LoginVerdict {
 }
 
 impl AclQuery {
-    /// The hypothetical client. Its user name counts as authenticated whenever an authenticator is
-    /// enabled.
-    async fn into_principal(self, broker: &BrokerHandle) -> Result<OwnedPrincipal, Problem> {
+    /// The client as it would be after a login with the right password, or why it can't connect.
+    async fn into_principal(
+        self,
+        broker: &BrokerHandle,
+    ) -> Result<Result<OwnedPrincipal, String>, Problem> {
         let mut client = principal(
             broker,
             &self.clientid,
@@ -116,26 +118,24 @@ impl AclQuery {
             self.listener,
         )?;
         let access = broker.access_chain().await;
-        client.is_user = client.username.is_some() && access.policy.authenticates_usernames();
+        let is_isolated = broker.is_set_to("tenants.isolate", "true");
         run_blocking(move || {
+            let credentials = credentials(client.clone(), None);
+            let mut grant = match access.assume_login(&credentials, is_isolated) {
+                Ok(grant) => grant,
+                Err(why) => return Ok(Err(why)),
+            };
             let rules = &access.dynamic.rules;
             let loaded = rules.load(client.client.as_str(), client.username.as_deref());
-            client.grant = Some(Arc::new(Grant {
-                stored_rules: loaded
-                    .map_err(|error| super::acl::unreadable(&error))?
-                    .rules,
-                ..Grant::default()
-            }));
-            Ok(client)
+            grant.stored_rules = loaded.map_err(|it| super::acl::unreadable(&it))?.rules;
+            client.is_user = grant.is_user;
+            client.grant = Some(Arc::new(grant));
+            Ok(Ok(client))
         })
         .await
     }
 
-    fn is_plain_subscription(&self) -> bool {
-        matches!(self.action, AclAction::Subscribe)
-            && matches!(FilterTarget::parse(&self.topic), Ok(FilterTarget::Plain(_)))
-    }
-
+    /// The request as the client would send it.
     fn acl_request(&self) -> Result<AclRequest, Problem> {
         let (topic, qos, retain) = (self.topic.as_str(), parse_qos(self.qos)?, self.retain);
         let invalid = |why: String| Problem::bad_request(format!("`topic`: {why}"));
@@ -146,10 +146,8 @@ impl AclQuery {
                 Ok(AclRequest::Publish { topic, qos, retain })
             }
             AclAction::Subscribe => {
-                // The ACL sees the filter of a shared subscription without its prefix.
-                let filter = without_share_prefix(topic);
-                FilterRef::new(filter).map_err(|error| invalid(error.to_string()))?;
-                let filter = filter.into();
+                FilterRef::new(topic).map_err(|error| invalid(error.to_string()))?;
+                let filter = topic.into();
                 Ok(AclRequest::Subscribe { filter, qos })
             }
         }
@@ -157,18 +155,18 @@ impl AclQuery {
 }
 
 declare!(check_acl: access = Viewer, scope = AccessControl, cluster = Local);
-/// Test whether the ACL lets a client publish or subscribe
+/// Test whether a client may publish or subscribe
 ///
-/// External sources are not queried. What authentication would add (superuser, attributes, the rules in a token) is not considered.
+/// The client is assumed to have the right password. Its user, the bans and the effective topic are considered. External sources are
+/// not queried, and what a token, a certificate or an authentication backend would add is not considered.
 #[utoipa::path(get, path = "/authorization/check", tag = "Access", params(AclQuery), responses((status = 200, body = AclVerdict)))]
 pub(crate) async fn check_acl(
     broker: BrokerHandle,
     Parameters(query): Parameters<AclQuery>,
 ) -> Result<Json<AclVerdict>, Problem> {
     let request = query.acl_request()?;
-    let is_plain = query.is_plain_subscription();
     let client = query.into_principal(&broker).await?;
-    let (permission, reason) = test_locally(&broker, &client, &request, is_plain).await;
+    let (permission, reason) = decide(&broker, client, request, Sources::Local).await?;
     let result = result_name(permission);
     Ok(Json(AclVerdict { result, reason }))
 }
@@ -185,22 +183,14 @@ pub(crate) async fn check_live_acl(
     let request = query.acl_request()?;
     let found = connected_client(&broker, &query.clientid).await?;
     let connected = found.is_some();
-    let is_plain = query.is_plain_subscription();
-    let client = found.unwrap_or(query.into_principal(&broker).await?);
-    let mut verdict = test_locally(&broker, &client, &request, is_plain).await;
-    if verdict.0 == Permission::Undecided {
-        let permit = test_permit()?;
-        let access = broker.access_chain().await;
-        verdict = run_blocking(move || {
-            let verdict = access.test_sources(&client, &request);
-            drop(permit);
-            Ok(verdict)
-        })
-        .await?;
-    }
+    let client = match found {
+        Some(client) => Ok(client),
+        None => query.into_principal(&broker).await?,
+    };
+    let (permission, reason) = decide(&broker, client, request, Sources::All).await?;
     Ok(Json(LiveAclVerdict {
-        result: result_name(verdict.0),
-        reason: verdict.1,
+        result: result_name(permission),
+        reason,
         connected,
     }))
 }
@@ -222,27 +212,7 @@ pub(crate) async fn check_login(
         test.peerhost,
         test.listener,
     )?;
-    let password = non_empty(test.password);
-    let credentials = Credentials {
-        kind: if password.is_some() {
-            CredentialKind::Password
-        } else {
-            CredentialKind::Nothing
-        },
-        client: client.client,
-        username: client.username,
-        password: password.map(|text| text.into_bytes().into_boxed_slice()),
-        version: Version::V5,
-        listener: client.listener,
-        zone: client.zone,
-        peer: client.peer,
-        process: None,
-        certificate: None,
-        step: None,
-        is_name_verified: false,
-        reauth_attributes: None,
-        user_properties: Box::default(),
-    };
+    let credentials = credentials(client, non_empty(test.password));
     let access = broker.access_chain().await;
     let is_isolated = broker.is_set_to("tenants.isolate", "true");
     run_blocking(move || {
@@ -261,6 +231,59 @@ pub(crate) async fn check_login(
         }))
     })
     .await
+}
+
+/// The ACL sources that a test may query.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sources {
+    Local,
+    All,
+}
+
+/// The decision about a request as the client sends it, and its reason. `client` is an error if it can't connect.
+async fn decide(
+    broker: &BrokerHandle,
+    client: Result<OwnedPrincipal, String>,
+    request: AclRequest,
+    sources: Sources,
+) -> Result<(Permission, String), Problem> {
+    let client = match client {
+        Ok(client) => client,
+        Err(why) => return Ok((Permission::Deny, format!("it can't connect: {why}"))),
+    };
+    let principal = client.clone();
+    let query = AdminQuery::AclProbe(Box::new(AclProbe { principal, request }));
+    let shard = broker.shards().next().ok_or_else(Problem::shard_timeout)?;
+    let Some(AdminReply::AclProbe(effective)) = broker.query_shard(shard, query).await else {
+        return Err(Problem::shard_timeout());
+    };
+    let (request, is_plain) = match effective {
+        Ok(effective) => effective,
+        Err(reason) => return Ok((Permission::Deny, refusal_text(reason).to_owned())),
+    };
+    let verdict = test_locally(broker, &client, &request, is_plain).await;
+    if verdict.0 != Permission::Undecided || sources == Sources::Local {
+        return Ok(verdict);
+    }
+    let permit = test_permit()?;
+    let access = broker.access_chain().await;
+    run_blocking(move || {
+        let verdict = access.test_sources(&client, &request);
+        drop(permit);
+        Ok(verdict)
+    })
+    .await
+}
+
+/// Why a shard refuses a request before it asks the ACL.
+fn refusal_text(reason: ReasonCode) -> &'static str {
+    if reason == ReasonCode::Banned {
+        "it is banned"
+    } else if reason == ReasonCode::NotAuthorized {
+        "the topic is reserved for the broker"
+    } else {
+        "the effective topic is invalid, or exceeds a limit"
+    }
 }
 
 /// The decision without external sources, and its reason. A filtered subscription is allowed.
@@ -328,6 +351,30 @@ fn principal(
         listener: listener.into(),
         grant: None,
     })
+}
+
+/// What a hypothetical client presents in its CONNECT.
+fn credentials(client: OwnedPrincipal, password: Option<String>) -> Credentials {
+    Credentials {
+        kind: if password.is_some() {
+            CredentialKind::Password
+        } else {
+            CredentialKind::Nothing
+        },
+        client: client.client,
+        username: client.username,
+        password: password.map(|text| text.into_bytes().into_boxed_slice()),
+        version: Version::V5,
+        listener: client.listener,
+        zone: client.zone,
+        peer: client.peer,
+        process: None,
+        certificate: None,
+        step: None,
+        is_name_verified: false,
+        reauth_attributes: None,
+        user_properties: Box::default(),
+    }
 }
 
 fn non_empty(text: Option<String>) -> Option<String> {

@@ -111,16 +111,6 @@ pub(crate) async fn read(
     Ok((rows(broker, views), meta))
 }
 
-/// A topic filter without the prefix of a shared or exclusive subscription.
-pub(crate) fn without_share_prefix(filter: &str) -> &str {
-    let rest = match filter.split_once('/') {
-        Some(("$share", rest)) => rest.split_once('/').map(|(_, rest)| rest),
-        Some(("$exclusive" | "$queue", rest)) => Some(rest),
-        _ => None,
-    };
-    rest.unwrap_or(filter)
-}
-
 fn rows(broker: &BrokerHandle, views: Vec<SubscriptionView>) -> Vec<Subscription> {
     let node = broker.node().name;
     let subscription = |view: SubscriptionView| Subscription {

@@ -4,6 +4,7 @@
 //! shard serves its clients in between. It keeps no state for the caller.
 
 mod access;
+mod acl_probe;
 mod clients;
 mod delayed;
 mod messages;
@@ -121,6 +122,7 @@ impl Engine {
         let handler = self.query_handler();
         Some(match query {
             AdminQuery::Access(request) => AdminReply::Access(handler.list_access(&request)),
+            AdminQuery::AclProbe(probe) => handler.probe_acl(&probe, now),
             AdminQuery::Activity(query) => {
                 AdminReply::Activity(self.clients.list_activity(&query, self.info.clock))
             }
