@@ -16,6 +16,7 @@ pub(crate) use self::error::{Problem, run_blocking};
 pub(crate) use self::extract::{
     BASE, Body, IMPORT_BYTES_MAX, Parameters, PathParams, PatternBody, body_error,
 };
+pub use self::extract::{CONFIRM, OPEN_ACCESS};
 pub(crate) use self::log_files::{LogFiles, remove};
 pub(crate) use self::pagination::{
     Cursor, NamesQuery, PageMeta, PageSpec, apply_on_owner, gather, gather_counted, gather_if,

@@ -13,10 +13,11 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker_api::{CONFIRM, OPEN_ACCESS};
 use broker_config::{API_ADDRESS_FILE, API_KEY_FILE, Config};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
-use ureq::http::{Request, Response, header};
+use ureq::http::{HeaderValue, Request, Response, header};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector as _, TcpConnector};
 use ureq::{Agent, Body};
@@ -49,6 +50,8 @@ pub(crate) struct Broker {
     key: String,
     /// The one node that requests are for.
     node: Option<String>,
+    /// Further headers of every request.
+    headers: Vec<(&'static str, String)>,
 }
 
 /// Why a command failed.
@@ -157,12 +160,36 @@ impl Broker {
             address,
             key: key.trim().to_owned(),
             node: None,
+            headers: Vec::new(),
         })
     }
 
     /// The base URL.
     pub(crate) fn address(&self) -> &str {
         &self.address
+    }
+
+    /// If `is_confirmed`, its changes may end authentication or the ACL.
+    pub(crate) fn confirmed(mut self, is_confirmed: bool) -> Self {
+        if is_confirmed {
+            self.headers.push((CONFIRM, OPEN_ACCESS.to_owned()));
+        }
+        self
+    }
+
+    /// Like [`Self::request`]. Also returns a client whose writes fail if what this request has read is no longer current.
+    pub(crate) fn request_for_update(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> Result<(String, Self), CliError> {
+        let reply = self.execute(method, path, (JSON, body.as_bytes()))?;
+        let mut conditional = self.clone();
+        if let Some(Ok(tag)) = reply.headers().get(header::ETAG).map(HeaderValue::to_str) {
+            conditional.headers.push(("if-match", tag.to_owned()));
+        }
+        Ok((self.text_of(reply)?, conditional))
     }
 
     /// Sends a JSON request and returns the response body.
@@ -177,7 +204,10 @@ impl Broker {
         path: &str,
         (kind, body): (&str, &(impl AsRef<[u8]> + ?Sized)),
     ) -> Result<String, CliError> {
-        let mut reply = self.execute(method, path, (kind, body.as_ref()))?;
+        self.text_of(self.execute(method, path, (kind, body.as_ref()))?)
+    }
+
+    fn text_of(&self, mut reply: Response<Body>) -> Result<String, CliError> {
         let reader = reply.body_mut().with_config().limit(RESPONSE_BYTES_MAX);
         reader.read_to_string().map_err(|error| self.failed(&error))
     }
@@ -203,7 +233,11 @@ impl Broker {
             .node
             .as_ref()
             .map(|node| format!("{separator}node={}", encoded(node)));
-        let request = Request::builder()
+        let mut request = Request::builder();
+        for (name, value) in &self.headers {
+            request = request.header(*name, value.as_str());
+        }
+        let request = request
             .method(method)
             .uri(format!(
                 "{}{path}{}",

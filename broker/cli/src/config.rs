@@ -55,21 +55,25 @@ pub fn config(
             to,
             include_accounts,
             dry_run,
+            yes,
             broker,
         } => Broker::of(broker, environment)
+            .map(|api| api.confirmed(*yes))
             .and_then(|api| rollback(&api, (*to, *include_accounts, *dry_run), broker.json, out)),
         ConfigCommand::Reset {
             name,
             dry_run,
+            yes,
             broker,
-        } => config_reset(broker, name, *dry_run, environment, out),
+        } => config_reset(broker, name, (*dry_run, *yes), environment, out),
         ConfigCommand::Set {
             name,
             value,
             dry_run,
+            yes,
             broker,
         } => parse_value(value)
-            .and_then(|value| change(broker, (name, &value), *dry_run, environment, out)),
+            .and_then(|value| change(broker, (name, &value), (*dry_run, *yes), environment, out)),
         ConfigCommand::Show { api, json, .. } => return show(api, environment, *json, out, errors),
     };
     outcome(done, errors)
@@ -89,12 +93,12 @@ fn parse_value(text: &str) -> Result<Value, CliError> {
 pub(crate) fn change(
     broker: &BrokerArguments,
     (key, value): (&str, &Value),
-    is_dry_run: bool,
+    (is_dry_run, is_confirmed): (bool, bool),
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
     let json = broker.json;
-    let broker = Broker::of(broker, environment)?;
+    let broker = Broker::of(broker, environment)?.confirmed(is_confirmed);
     let mut query = Query::default();
     query.add("dry_run", is_dry_run.then_some("true"));
     let path = query.append_to("/api/v5/configs");

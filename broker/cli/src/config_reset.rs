@@ -20,7 +20,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) fn config_reset(
     broker: &BrokerArguments,
     key: &str,
-    is_dry_run: bool,
+    (is_dry_run, is_confirmed): (bool, bool),
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
@@ -28,7 +28,7 @@ pub(crate) fn config_reset(
     let result = change(
         broker,
         (key, &Value::Null),
-        is_dry_run,
+        (is_dry_run, is_confirmed),
         environment.clone(),
         out,
     );

@@ -9,7 +9,9 @@ use broker_plugins::limits::UNPACKED_BYTES_MAX;
 use broker_plugins::{FILES, Folder, Package, template};
 use serde_json::{Value, json};
 
-use crate::broker::{Broker, CliError, default_config, encoded, local_config, outcome, report};
+use crate::broker::{
+    Broker, CliError, default_config, encoded, local_config, outcome, parse_response, report,
+};
 use crate::{BrokerArguments, OnePlugin, Outcome, PluginsCommand};
 
 const BASE: &str = "/api/v5/plugins";
@@ -240,7 +242,8 @@ fn configure(
     let broker = Broker::of(&plugin.broker, environment)?;
     let base = format!("{BASE}/{}", encoded(&plugin.name));
     let path = format!("{base}/config");
-    let config = broker.read(&path)?;
+    let (config, conditional) = broker.request_for_update("GET", &path, "")?;
+    let config = parse_response(&config)?;
     if settings.is_empty() {
         return Ok(writeln!(out, "{config:#}")?);
     }
@@ -257,6 +260,6 @@ fn configure(
             config.insert(key.to_owned(), json.unwrap_or_else(|| text.into()));
         }
     }
-    broker.request("PUT", &path, &Value::Object(config).to_string())?;
+    conditional.request("PUT", &path, &Value::Object(config).to_string())?;
     print_message(&format!("Configured {}", plugin.name), &plugin.broker, out)
 }

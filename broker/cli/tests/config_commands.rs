@@ -124,6 +124,7 @@ fn reset_works_while_the_broker_is_down() {
         let command = ConfigCommand::Reset {
             name: key.to_owned(),
             dry_run: false,
+            yes: false,
             broker: BrokerArguments::default(),
         };
         let data_dir = folder.path().display().to_string();

@@ -39,7 +39,7 @@ pub use access::{
 pub use admin::{
     Authenticated, BacklogSource, BrokerHandle, ChangeError, Changed, ConfigAction, ConfigChange,
     Guard, LogLevels, MetricsSource, NodeFailure, NodeHistory, OutcomesSource, ReloadRequest,
-    SharedConfig, changes_of, values_of,
+    SharedConfig, UNCONFIRMED, changes_of, values_of,
 };
 pub use admin::{OfflineSession, Removal, SessionCounts, Sessions, Sightings};
 pub use backup::{

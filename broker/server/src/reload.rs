@@ -4,6 +4,7 @@ mod accounts;
 mod changes;
 mod engine_settings;
 mod layers;
+mod protection;
 mod report;
 mod requests;
 mod restart;
@@ -196,10 +197,12 @@ impl Reload {
             ..config
         };
         let applied = self.broker.as_ref().map(BrokerHandle::config);
+        let mut notes = protection::ended(&self.config, &config);
+        notes.extend(telemetry::unapplied(&self.config, &config));
         let report = Report {
             changed: changed_listeners(&self.config, &config),
             for_new_connections: applied.and_then(|it| changes::for_new_connections(&it, values)),
-            notes: Vec::from_iter(telemetry::unapplied(&self.config, &config)),
+            notes,
             needs_restart: changes::needs_restart(&self.started, values),
             ..Report::default()
         };

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::merge::Merge;
 use super::{escape_non_ascii, report};
 use crate::auth::{Caller, Scope};
-use crate::request::{EntityTag, ErrorCode, Problem};
+use crate::request::{CONFIRM, EntityTag, ErrorCode, Problem};
 
 /// Size limit of a node's response that is merged with others. Full: the node is reported as failed.
 pub(super) const RESPONSE_BYTES_MAX: usize = 256 << 20;
@@ -187,7 +187,13 @@ impl Target {
             return Ok(next.run(request).await);
         }
         let headers = core::mem::take(request.headers_mut());
-        for name in [header::ACCEPT, header::CONTENT_TYPE, header::IF_MATCH] {
+        let confirm = header::HeaderName::from_static(CONFIRM);
+        for name in [
+            header::ACCEPT,
+            header::CONTENT_TYPE,
+            header::IF_MATCH,
+            confirm,
+        ] {
             for value in headers.get_all(&name) {
                 request.headers_mut().append(name.clone(), value.clone());
             }

@@ -15,6 +15,12 @@ use super::subjects::{Audited, Subjects};
 /// The prefix of all routes.
 pub(crate) const BASE: &str = "/api/v5";
 
+/// The header that confirms a change which ends authentication or the ACL, if its value is [`OPEN_ACCESS`].
+pub const CONFIRM: &str = "skein-confirm";
+
+/// The value of [`CONFIRM`].
+pub const OPEN_ACCESS: &str = "open-access";
+
 /// Escapes the names `.` and `..`, which browsers remove from a path even if they are percent-encoded.
 const DOT_ESCAPE: char = '\u{ffff}';
 

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::auth::{Caller, Role};
 use crate::middleware::ApiAuth;
+use crate::request::{CONFIRM, OPEN_ACCESS};
 
 /// The broker, the API's accounts, and the authenticated sender of a request.
 #[derive(Clone)]
@@ -16,6 +17,8 @@ pub(crate) struct Context {
     pub(crate) broker: BrokerHandle,
     pub(crate) auth: ApiAuth,
     pub(crate) caller: Caller,
+    /// Whether the request may end authentication or the ACL.
+    pub(crate) is_confirmed: bool,
 }
 
 impl Context {
@@ -40,6 +43,10 @@ impl FromRequestParts<BrokerHandle> for Context {
             broker: broker.clone(),
             auth: parts.extract::<Extension<_>>().await?.0,
             caller: parts.extract::<Extension<_>>().await?.0,
+            is_confirmed: parts
+                .headers
+                .get(CONFIRM)
+                .is_some_and(|it| it == OPEN_ACCESS),
         })
     }
 }

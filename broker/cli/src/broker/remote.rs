@@ -36,6 +36,7 @@ pub(super) fn broker(
         address,
         key,
         node: None,
+        headers: Vec::new(),
     })
 }
 

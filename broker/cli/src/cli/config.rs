@@ -54,6 +54,9 @@ pub enum ConfigCommand {
         /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,
+        /// Confirm a change that ends authentication or the ACL
+        #[arg(long)]
+        yes: bool,
         /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
@@ -69,6 +72,9 @@ pub enum ConfigCommand {
         /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,
+        /// Confirm a change that ends authentication or the ACL
+        #[arg(long)]
+        yes: bool,
         /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
@@ -83,6 +89,9 @@ pub enum ConfigCommand {
         /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,
+        /// Confirm a change that ends authentication or the ACL
+        #[arg(long)]
+        yes: bool,
         /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,

@@ -38,8 +38,12 @@ pub enum ConfigAction {
     Written(oneshot::Sender<serde_json::Value>),
 }
 
+/// The start of the refusal of a change that needs [`ConfigChange::is_confirmed`].
+pub const UNCONFIRMED: &str = "nothing is changed without confirmation: ";
+
 /// An atomic change of configuration values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct ConfigChange {
     /// The new values as HOCON, by key. `None` reverts a key to the value in the file.
     pub values: BTreeMap<String, Option<String>>,
@@ -55,6 +59,8 @@ pub struct ConfigChange {
     pub restores: Option<u64>,
     /// With `restores`: also restore dashboard users and API keys, even revoked ones.
     pub restores_accounts: bool,
+    /// Whether it may end authentication or the ACL.
+    pub is_confirmed: bool,
 }
 
 impl ConfigChange {

@@ -50,7 +50,11 @@ impl Reload {
     ) -> anyhow::Result<Report> {
         let former = self.read_changes()?;
         let (mut layers, inherited) = Layers::adopt(former.clone(), config);
-        let request = config.change.clone().unwrap_or_default();
+        // What the cluster has committed needs no further confirmation.
+        let request = ConfigChange {
+            is_confirmed: true,
+            ..config.change.clone().unwrap_or_default()
+        };
         layers.override_inherited(&request)?;
         let merged = layers.merged();
         let mut report = Report::default();

@@ -18,7 +18,7 @@ use tracing::warn;
 
 use super::accounts::{differ_only_in_accounts, with_accounts};
 use super::layers::{Layers, STANDALONE};
-use super::{Reload, Report, Reread, changes, drop_in_background};
+use super::{Reload, Report, Reread, changes, drop_in_background, protection};
 use crate::listeners::plans;
 use crate::transports::transports;
 use crate::{environment, logging, start_check};
@@ -344,6 +344,7 @@ impl Reload {
         changes::check_not_overridden(request, &loaded.values)?;
         self.check_feature_level(&loaded.config)?;
         self.check_new_keys(request)?;
+        protection::check_confirmed(request, &self.config, &loaded.config)?;
         let data_dir = Path::new(&self.config.node.data_dir);
         logging::check_change(&self.config.log, &loaded.config.log, data_dir)?;
         let next_start = NextStart {

@@ -94,6 +94,7 @@ async fn redeem(
         broker,
         auth: auth.clone(),
         caller: Caller::user(name, Role::Administrator, Caller::PREAUTHENTICATED),
+        is_confirmed: false,
     };
     store(&context, (USERS, name), Some(&user)).await?;
     links.all().clear();

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use broker_config::{Changes, Effective, Origin, is_at_or_below};
-use broker_control::{ChangeError, Changed, ConfigChange};
+use broker_control::{ChangeError, Changed, ConfigChange, UNCONFIRMED};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::{IntoParams, ToSchema};
@@ -24,6 +24,9 @@ use crate::cluster;
 use crate::request::{Body, EntityTag, ErrorCode, Parameters, Problem, time};
 use crate::routes::accounts;
 use crate::routes::context::Context;
+
+/// The last line of the refusal of an unconfirmed change.
+const HOW_TO_CONFIRM: &str = "\nto confirm, add `--yes` to the command, or the header `Skein-Confirm: open-access` to the request";
 
 /// A configuration key with its effective value
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -180,6 +183,7 @@ pub(crate) async fn commit(
         at: time::seconds_text(time::now()),
         // A viewer that changed its own account on one node would keep it there when it is deleted.
         is_node_only: cluster::is_node_only() && context.caller.role == Role::Administrator,
+        is_confirmed: context.is_confirmed,
         ..change
     };
     match context.broker.change_config(change).await {
@@ -189,6 +193,10 @@ pub(crate) async fn commit(
         }) => {
             cluster::report(failed_nodes);
             Ok(Json(ConfigReport { message }))
+        }
+        Err(ChangeError::Refused(why)) if why.starts_with(UNCONFIRMED) => {
+            let message = format!("{why}{HOW_TO_CONFIRM}");
+            Err(Problem::new(ErrorCode::ConfirmationRequired, message))
         }
         Err(ChangeError::Refused(why)) => Err(Problem::new(ErrorCode::UpdateFailed, why)),
         Err(ChangeError::Unavailable(why)) => Err(Problem::unavailable(why)),

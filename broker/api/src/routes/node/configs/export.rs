@@ -50,6 +50,7 @@ pub(crate) async fn export_config(
         broker,
         auth,
         caller,
+        ..
     }: Context,
     Parameters(ExportQuery { secrets }): Parameters<ExportQuery>,
 ) -> Result<Json<ConfigExport>, Problem> {

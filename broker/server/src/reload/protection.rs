@@ -1,0 +1,102 @@
+//! Detects a change that ends authentication or the ACL.
+
+use anyhow::bail;
+use broker_access::Anonymous;
+use broker_config::{Config, Listener};
+use broker_control::{ConfigChange, UNCONFIRMED};
+
+use crate::access;
+
+/// Describes the access control that `before` has and `after` lacks.
+pub(super) fn ended(before: &Config, after: &Config) -> Vec<String> {
+    let mut ended = Vec::new();
+    if !before.authentication.is_empty() && after.authentication.is_empty() {
+        ended.push(
+            "authentication ends: no authenticator is left, so no password is checked".to_owned(),
+        );
+    } else {
+        let was_protected = |listener: &Listener| {
+            let mut former = before.listening();
+            former.any(|it| it.path() == listener.path() && requires_credentials(before, it))
+        };
+        let opened: Vec<_> = after
+            .listening()
+            .filter(|it| !requires_credentials(after, it) && was_protected(it))
+            .map(ToString::to_string)
+            .collect();
+        if !opened.is_empty() {
+            ended.push(format!(
+                "authentication ends on {}: clients can connect without credentials",
+                opened.join(", ")
+            ));
+        }
+    }
+    if !before.authorization.sources.is_empty() && after.authorization.sources.is_empty() {
+        ended.push(
+            "the ACL ends: no source is left, so every client may use every topic".to_owned(),
+        );
+    }
+    ended
+}
+
+/// Refuses a request that ends access control, unless it is confirmed or a dry run.
+pub(super) fn check_confirmed(
+    request: &ConfigChange,
+    before: &Config,
+    after: &Config,
+) -> anyhow::Result<()> {
+    if request.is_confirmed || request.is_dry_run {
+        return Ok(());
+    }
+    let ended = ended(before, after);
+    if !ended.is_empty() {
+        bail!("{UNCONFIRMED}{}", ended.join("; "));
+    }
+    Ok(())
+}
+
+fn requires_credentials(config: &Config, listener: &Listener) -> bool {
+    let name = listener.to_string();
+    let has_own_chain = config.listeners_with_own_chain().any(|it| it == name);
+    let has_chain =
+        !config.authentication.is_empty() && access::anonymous(config) != Anonymous::Anywhere;
+    listener.config.enable_authn && (has_own_chain || has_chain)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const USERS: (&str, &str) = ("AUTHENTICATION", "[{backend = built_in_database}]");
+    const ACL: (&str, &str) = ("AUTHORIZATION__SOURCES", "[{type = built_in_database}]");
+    const ANONYMOUS: (&str, &str) = ("AUTHENTICATION_SETTINGS__ALLOW_ANONYMOUS", "true");
+    const OPEN: (&str, &str) = ("LISTENERS__TCP__DEFAULT__ENABLE_AUTHN", "false");
+
+    fn ended_by(before: &[(&str, &str)], after: &[(&str, &str)]) -> Vec<String> {
+        let [before, after] = [before, after].map(|values| {
+            let variables = values
+                .iter()
+                .map(|(name, value)| (format!("SKEIN__{name}"), (*value).to_owned()));
+            broker_config::load(None, variables).unwrap().config
+        });
+        let all = ended(&before, &after);
+        let subjects = all.iter().filter_map(|it| it.split(": ").next());
+        subjects.map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn only_protection_that_was_in_force_can_end() {
+        assert_eq!(
+            ended_by(&[USERS, ACL], &[]),
+            ["authentication ends", "the ACL ends"]
+        );
+        for setting in [ANONYMOUS, OPEN] {
+            assert_eq!(
+                ended_by(&[USERS], &[USERS, setting]),
+                ["authentication ends on tcp:default"]
+            );
+            assert!(ended_by(&[], &[setting]).is_empty());
+            assert!(ended_by(&[USERS, setting], &[USERS, ACL, setting]).is_empty());
+        }
+    }
+}
