@@ -132,9 +132,13 @@ pub const LOOKUPS_MAX: usize = 64;
 /// fetched again.
 pub const LOOKED_UP_MAX: usize = 1 << 16;
 
-/// Tombstones of retained messages across all shards: about 50 MB. Full: the oldest is dropped, and
-/// a returning node may resurrect its message.
+/// Tombstones of retained messages across all shards: about 50 MB. Full: the oldest is dropped,
+/// unless an absent node may have its message.
 pub const REMOVALS_MAX: usize = 1 << 18;
+
+/// Further tombstones for absent nodes, each in place of a message that was retained when one left. Full: a returning
+/// node may resurrect its message.
+pub const PINNED_REMOVALS_MAX: usize = 1 << 24;
 
 /// Live-delivered topics that a retained replay tracks. Full: the replay may repeat a message, or in a cluster send an
 /// older one from another node's disk.

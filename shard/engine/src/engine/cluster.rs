@@ -132,6 +132,7 @@ impl Engine {
             self.clients.schedule(now + TICK, TimerId::Cluster);
         }
         self.cluster.members.update(members, now);
+        self.note_absent_nodes(now);
         self.update_liveness(now, out);
     }
 
@@ -195,6 +196,19 @@ impl Engine {
     pub fn set_clock_error(&mut self, error_ms: i64) {
         if let Some(replicas) = &mut self.cluster.replicas {
             replicas.set_clock_error(error_ms);
+        }
+    }
+
+    /// Tells the retained messages which nodes miss their removals. The map also knows those from before a restart.
+    fn note_absent_nodes(&mut self, now: Instant) {
+        if let Some(replicas) = &mut self.cluster.replicas {
+            let failed = self
+                .cluster
+                .replicated
+                .iter()
+                .flat_map(|it| it.failed_nodes());
+            let absent: BTreeSet<_> = self.cluster.members.absent().chain(failed).collect();
+            replicas.set_absent(&absent, self.info.clock.at(now), now);
         }
     }
 

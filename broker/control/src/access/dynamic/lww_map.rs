@@ -3,6 +3,9 @@
 //! Besides the values, the table holds a timestamp for each key and a change log (see `lww_map/keys.rs`). Nodes read each
 //! other's logs, and append the changes that they accept to their own.
 //!
+//! A deletion is never forgotten, because a node can be away for any time. So a table has at most one version, of about 150 bytes
+//! on disk, for each key that it has ever had. Only the tombstones of expired keys are removed.
+//!
 //! The empty key holds a header that the map's owner defines. It is neither logged nor replicated.
 
 mod change_log;
@@ -33,8 +36,8 @@ pub(crate) use self::change_log::RemoteChanges;
 pub(crate) use self::cursor::Cursor;
 pub(crate) use self::keys::ChangeLogId;
 
-/// The tombstones that are kept whatever their age, because a node can be away for any time: about 150 MB on disk.
-/// Full: the oldest are removed once they reach [`TOMBSTONE_AGE_MIN`], and a node that has missed them resurrects their keys.
+/// The tombstones of expired keys that are kept whatever their age: about 150 MB on disk.
+/// Full: the oldest are removed once they reach [`TOMBSTONE_AGE_MIN`]. A node that has missed them expires its own copies.
 const TOMBSTONES_KEPT: usize = 1 << 20;
 
 /// How long every tombstone is kept.
@@ -70,7 +73,7 @@ struct Clock {
     position: u64,
     /// The highest timestamp seen.
     time: u64,
-    /// The number of tombstones. It is counted when the map opens.
+    /// The number of tombstones in the index by age. It is counted when the map opens.
     tombstones: usize,
 }
 
@@ -276,7 +279,8 @@ impl LwwMap {
                 delta -= isize::from(!previous.is_deleted);
                 batch.delete(log_key(previous.position));
                 if previous.is_deleted {
-                    clock.tombstones = clock.tombstones.saturating_sub(1);
+                    let indexed = usize::from(previous.is_expired());
+                    clock.tombstones = clock.tombstones.saturating_sub(indexed);
                     batch.delete(tombstone_key(previous.stamp.time, &change.key));
                 }
             }
@@ -289,7 +293,7 @@ impl LwwMap {
             };
             versions.put(version_key(&change.key), version.write());
             log.put(log_key(clock.position), [&source[..], &change.key].concat());
-            if version.is_deleted {
+            if version.is_expired() {
                 clock.tombstones += 1;
                 batch.put(tombstone_key(change.time, &change.key), Vec::new());
             }
@@ -328,7 +332,8 @@ impl LwwMap {
         clock.tombstones -= expired.len();
         for (key, name) in expired {
             batch.delete(key);
-            if let Some(version) = self.version(&name)? {
+            // Earlier versions have indexed deletions too.
+            if let Some(version) = self.version(&name)?.filter(|it| it.is_expired()) {
                 batch.delete(log_key(version.position));
                 batch.delete(version_key(&name));
             }

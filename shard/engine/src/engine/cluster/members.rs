@@ -224,6 +224,13 @@ impl Members {
         self.set().map_or(PeerSet::EMPTY, |set| set.up)
     }
 
+    /// Other nodes that have been members since this process started, and are not up.
+    pub(super) fn absent(&self) -> impl Iterator<Item = NodeId> {
+        let (up, peers) = (self.up(), (0..OWN.0).map(Peer));
+        let absent = peers.filter(move |peer| !up.contains(*peer));
+        absent.filter_map(|peer| self.node(peer))
+    }
+
     pub(super) fn linked(&self) -> PeerSet {
         self.linked.keys().copied().collect()
     }

@@ -58,7 +58,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use shard_replication::{
     Channels, ClaimMessage, ClaimTable, Command, Endpoint, Incarnation, MalformedFrame,
-    PartitionId, ReplicatedStore, ReplicationSettings, Service, Stalls,
+    PartitionId, PartitionMap, ReplicatedStore, ReplicationSettings, Service, Stalls,
 };
 use store_model::DiskPressure;
 use wire_message::Instant;
@@ -153,6 +153,12 @@ impl Replicated {
             return Watermarks::NONE;
         }
         self.producer.watermark()
+    }
+
+    /// The nodes that the map marks as failed.
+    pub(super) fn failed_nodes(&self) -> impl Iterator<Item = cluster_link::NodeId> {
+        let map = self.store.map().into_iter();
+        map.flat_map(PartitionMap::failed_nodes)
     }
 
     fn has_map(&self) -> bool {

@@ -1,8 +1,8 @@
 //! Replication of retained messages: every node has all of them, each in the shard that owns its topic.
 //!
 //! Every write has a [`LwwTimestamp`], and the last writer wins. A removal leaves a tombstone, or
-//! a node that was unreachable would bring the message back. Tombstones are limited by number and never expire,
-//! because a node can be away for any time. Local writes (`writes.rs`) are pushed
+//! a node that was unreachable would bring the message back. Tombstones never expire, because a node can be away for
+//! any time. They are limited by number, apart from those that an absent node needs (`absences.rs`). Local writes (`writes.rs`) are pushed
 //! at once (`push.rs`); what was missed is found by comparing digests (`anti_entropy.rs`); and after a
 //! start, what subscribers ask for is fetched first (`read_through.rs`).
 //!
@@ -11,6 +11,7 @@
 //!
 //! [`Replicas`] is the state. [`Replicator`] borrows it for one call, with all else that it may touch.
 
+mod absences;
 mod anti_entropy;
 mod push;
 mod read_through;
@@ -22,17 +23,18 @@ use core::ops::RangeInclusive;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_link::{Peer, PeerSet};
+use cluster_link::{NodeId, Peer, PeerSet};
 use shard_topics::Retained;
 use store_model::{LwwTimestamp, UnixMillis, WallClock};
 use wire_message::{Instant, Message, Seed, TopicRef};
 
+use self::absences::{Absences, CoarseTime};
 use self::anti_entropy::AntiEntropy;
 use self::read_through::ReadThrough;
 use super::members::Members;
 use super::rpc::RpcSender;
 use crate::interface::{Address, Outputs};
-use crate::limits::REMOVALS_MAX;
+use crate::limits::{PINNED_REMOVALS_MAX, REMOVALS_MAX};
 use crate::metrics::Counters;
 use crate::persistence::Journal;
 use crate::settings::{RetainedSettings, ShardInfo};
@@ -54,6 +56,8 @@ struct TopicReplica {
     message: Arc<Message>,
     /// There is a message, but not here: it exceeds a limit of this node.
     is_refused: bool,
+    /// The time of the topic's first write that is known here.
+    created: CoarseTime,
 }
 
 /// Orders the tombstones.
@@ -76,6 +80,9 @@ pub(super) struct Replicas {
     tombstones: BTreeSet<(Rank, u64)>,
     /// How many of them are refusals.
     refusals: usize,
+    /// Tombstones beyond the limit that an absent node needs. They are not among `tombstones`.
+    pinned: BTreeSet<(Rank, u64)>,
+    absences: Absences,
     /// One digest per owned slice, in order. Allocated on the first write.
     digests: Vec<u64>,
     /// The highest timestamp seen.
@@ -151,11 +158,12 @@ impl Share {
 }
 
 impl TopicReplica {
-    const fn new(stamp: LwwTimestamp, message: Arc<Message>) -> Self {
+    fn new(stamp: LwwTimestamp, message: Arc<Message>) -> Self {
         Self {
             stamp,
             message,
             is_refused: false,
+            created: CoarseTime::of(stamp.time),
         }
     }
 
@@ -183,6 +191,8 @@ impl Replicas {
                 entries: BTreeMap::new(),
                 tombstones: BTreeSet::new(),
                 refusals: 0,
+                pinned: BTreeSet::new(),
+                absences: Absences::default(),
                 digests: Vec::new(),
                 latest: 0,
                 clock_error_ms: 0,
@@ -237,8 +247,10 @@ impl Replicas {
         known.is_none_or(|known| known.stamp < stamp)
     }
 
-    fn put(&mut self, position: u64, replica: TopicReplica) {
-        self.remove(position);
+    fn put(&mut self, position: u64, mut replica: TopicReplica) {
+        if let Some(former) = self.remove(position) {
+            replica.created = replica.created.min(former.created);
+        }
         self.latest = self.latest.max(replica.stamp.time);
         self.toggle_digest(position, replica.stamp);
         if replica.is_tombstone() {
@@ -253,6 +265,7 @@ impl Replicas {
         self.toggle_digest(position, replica.stamp);
         if replica.is_tombstone() {
             self.tombstones.remove(&(replica.rank(), position));
+            self.pinned.remove(&(replica.rank(), position));
             self.refusals -= usize::from(replica.is_refused);
         }
         Some(replica)
@@ -270,19 +283,44 @@ impl Replicas {
         self.digests[usize::from(slice_of(position)) / shards] ^= Seed(position).hash(&bytes);
     }
 
-    /// Removes an expired refusal or, above the limit, the oldest removal. Refusals displace at most a sixteenth of those.
-    fn drop_tombstone(&mut self, now: Instant) -> Option<TopicReplica> {
+    /// The position of an expired refusal or, above the limit, of the oldest removal. Refusals displace at most a sixteenth of those.
+    fn surplus_tombstone(&self, now: Instant) -> Option<u64> {
         let (rank, first) = *self.tombstones.first()?;
         if rank <= Rank::Refusal(now) {
-            return self.remove(first);
+            return Some(first);
         }
         if self.tombstones.len() <= self.tombstones_max() {
             return None;
         }
         let oldest = self.tombstones.range((Rank::Removal(0), 0_u64)..).next();
         let oldest = oldest.filter(|_| self.refusals <= self.tombstones_max() / 16);
-        let position = oldest.map_or(first, |it| it.1);
-        self.remove(position)
+        Some(oldest.map_or(first, |it| it.1))
+    }
+
+    /// Removes and returns a tombstone, or pins it if an absent node needs it.
+    fn forget(&mut self, position: u64) -> Option<TopicReplica> {
+        let replica = self.entries.get(&position)?;
+        let (key, removed) = (
+            (replica.rank(), position),
+            CoarseTime::of(replica.stamp.time),
+        );
+        if replica.is_refused
+            || !self.absences.needs(replica.created, removed)
+            || self.pinned.len() >= PINNED_REMOVALS_MAX / usize::from(self.own.shards)
+        {
+            return self.remove(position);
+        }
+        self.tombstones.remove(&key);
+        self.pinned.insert(key);
+        None
+    }
+
+    /// Notes which nodes are absent. Once one has caught up, the next sweep looks at all pinned tombstones again.
+    pub(super) fn set_absent(&mut self, absent: &BTreeSet<NodeId>, wall: UnixMillis, now: Instant) {
+        let time = CoarseTime::of(LwwTimestamp::at(wall).time.max(self.latest));
+        if self.absences.update(absent, time, now) {
+            self.tombstones.append(&mut self.pinned);
+        }
     }
 
     /// The number of tombstones that this shard keeps.

@@ -4,7 +4,7 @@
 //!
 //! | Key | Value |
 //! | --- | --- |
-//! | 0xFB, time 8, key | empty: orders the tombstones by age |
+//! | 0xFB, time 8, key | empty: orders the tombstones of expired keys by age |
 //! | 0xFC | ID of this map's log 16, its last position 8, highest timestamp seen 8 |
 //! | 0xFD, log ID 16 | read position in that log 8 |
 //! | 0xFE, key | time 8, tie-breaker 8, log position 8, deleted flag 1 |
@@ -37,6 +37,11 @@ pub(super) struct KeyVersion {
 pub(super) struct Batch(pub(super) Vec<(Vec<u8>, Option<Vec<u8>>)>);
 
 impl KeyVersion {
+    /// Whether it is the tombstone of an expired value. That keeps the value's tie-breaker, whereas a deletion has none.
+    pub(super) const fn is_expired(self) -> bool {
+        self.is_deleted && self.stamp.mark != 0
+    }
+
     pub(super) fn write(self) -> Vec<u8> {
         let LwwTimestamp { time, mark } = self.stamp;
         let numbers = [time, mark, self.position].map(u64::to_be_bytes);

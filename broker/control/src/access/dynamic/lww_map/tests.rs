@@ -181,28 +181,41 @@ fn a_replica_that_returns_after_years_revives_nothing_and_keeps_its_only_copy() 
     present.pull(&absent);
     absent.set_long_ago(2, "only", Some("x"));
     present.set_long_ago(3, "deleted", None);
-    let present = present.reopen();
+    // As version 0.6.0 has stored that deletion.
+    let mut batch = Batch::default();
+    batch.put(tombstone_key(3, b"deleted"), Vec::new());
+    present.map.commit(&batch).expect("written");
+    let mut present = present.reopen();
+    present.map.tombstones_kept = 0;
     present.set("new", Some("x"));
-    let newcomer = MapReplica::new();
-    newcomer.pull(&absent);
-    for other in [&absent, &newcomer] {
+    let new_node = MapReplica::new();
+    new_node.pull(&absent);
+    for other in [&absent, &new_node] {
         present.pull(other);
         other.pull(&present);
     }
-    for replica in [present, absent, newcomer] {
+    for replica in [present, absent, new_node] {
         assert_eq!(replica.contents(), "new=x only=x");
     }
 }
 
 #[test]
-fn only_old_tombstones_beyond_the_limit_are_removed() {
+fn only_old_tombstones_of_expired_keys_beyond_the_limit_are_removed() {
     let replica = MapReplica::new();
     for (time, key) in (1..).zip(["a", "b", "c", "c"]) {
-        replica.set_long_ago(time, key, None);
+        replica.set_long_ago(time, key, Some("x"));
+        replica.map.remove_expired(&[key.into()]).expect("written");
     }
+    replica.set_long_ago(5, "deleted", None);
     let mut replica = replica.reopen();
-    replica.set("recent", None);
-    for (kept, expected) in [(4, "a b c recent"), (2, "c recent"), (0, "recent")] {
+    replica.set("recent", Some("x"));
+    let recent = [b"recent".to_vec()];
+    replica.map.remove_expired(&recent).expect("written");
+    for (kept, expected) in [
+        (4, "a b c deleted recent"),
+        (2, "c deleted recent"),
+        (0, "deleted recent"),
+    ] {
         replica.map.tombstones_kept = kept;
         replica.set("live", Some("x"));
         let changes = replica.map.changes_by_key(b"").expect("readable");

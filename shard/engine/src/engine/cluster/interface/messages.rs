@@ -268,6 +268,7 @@ impl Engine {
 
     /// Drops up to `budget` tombstones of retained messages that are surplus or expired refusals, and returns their number.
     pub(crate) fn sweep_tombstones(&mut self, budget: usize, now: Instant) -> usize {
+        self.note_absent_nodes(now);
         self.replicate(now, |it| it.sweep_tombstones(budget))
     }
 }

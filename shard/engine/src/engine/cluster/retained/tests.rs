@@ -5,6 +5,7 @@ use core::time::Duration;
 use cluster_link::link::Missing;
 use wire_message::{Expiry, MessageRef, Provenance, PublisherId, Qos};
 
+use super::absences::CATCH_UP_TIME;
 use super::*;
 
 const WALL: UnixMillis = UnixMillis(1_700_000_000_000);
@@ -16,6 +17,8 @@ fn replicas(shard: usize, shards: usize) -> Replicas {
         entries: BTreeMap::new(),
         tombstones: BTreeSet::new(),
         refusals: 0,
+        pinned: BTreeSet::new(),
+        absences: Absences::default(),
         digests: Vec::new(),
         latest: 0,
         clock_error_ms: 0,
@@ -125,18 +128,104 @@ fn shares_overlap_if_a_slice_belongs_to_both() {
     }
 }
 
+/// Drops or pins all surplus tombstones, and returns the topics of the pinned ones.
+fn sweep(replicas: &mut Replicas) -> Vec<String> {
+    while let Some(position) = replicas.surplus_tombstone(Instant::ZERO) {
+        replicas.forget(position);
+    }
+    let pinned = replicas.pinned.iter().map(|it| &replicas.entries[&it.1]);
+    pinned
+        .map(|it| it.message.topic().as_str().to_owned())
+        .collect()
+}
+
+fn minute(number: u64) -> UnixMillis {
+    UnixMillis(WALL.0 + number * 60_000)
+}
+
+fn write_at(replicas: &mut Replicas, topic: &str, payload: &[u8], number: u64) {
+    put(
+        replicas,
+        topic,
+        payload,
+        LwwTimestamp::at(minute(number)).time,
+    );
+}
+
+/// Writes and removes twice as many topics as have tombstones.
+fn churn(replicas: &mut Replicas, number: u64) {
+    for index in 0..2 * replicas.tombstones_max() {
+        for payload in [&b"x"[..], b""] {
+            write_at(replicas, &format!("churn/{index}"), payload, number);
+        }
+    }
+}
+
+/// Reports one node as absent, or none.
+fn set_absent(replicas: &mut Replicas, is_absent: bool, number: u64) {
+    let absent = BTreeSet::from_iter(is_absent.then_some(NodeId([1; 16])));
+    replicas.set_absent(
+        &absent,
+        minute(number),
+        Instant::ZERO + Duration::from_mins(number),
+    );
+}
+
+#[test]
+fn the_removal_of_what_an_absent_node_has_is_kept_until_it_has_caught_up() {
+    let (mut replicas, catch_up) = (replicas(0, 254), CATCH_UP_TIME.as_secs() / 60);
+    set_absent(&mut replicas, false, 0);
+    for (topic, payload) in [
+        ("seen", &b"x"[..]),
+        ("seen", &b""[..]),
+        ("missed", &b"x"[..]),
+    ] {
+        write_at(&mut replicas, topic, payload, 15);
+    }
+    set_absent(&mut replicas, false, 15);
+    set_absent(&mut replicas, true, 20);
+    write_at(&mut replicas, "missed", b"y", 21);
+    write_at(&mut replicas, "missed", b"", 22);
+    churn(&mut replicas, 23);
+    for (is_absent, number) in [(true, 1000), (false, 2000), (false, 1999 + catch_up)] {
+        set_absent(&mut replicas, is_absent, number);
+        assert_eq!(sweep(&mut replicas), ["missed"]);
+        assert_eq!(replicas.entries.len(), replicas.tombstones_max() + 1);
+    }
+    set_absent(&mut replicas, false, 2000 + catch_up);
+    assert!(sweep(&mut replicas).is_empty());
+    assert_eq!(replicas.entries.len(), replicas.tombstones_max());
+}
+
+#[test]
+fn a_restarted_node_keeps_its_stored_tombstones_if_another_turns_out_to_be_absent() {
+    for is_absent in [false, true] {
+        let mut replicas = replicas(0, 254);
+        write_at(&mut replicas, "stored", b"", 0);
+        set_absent(&mut replicas, false, 100);
+        churn(&mut replicas, 102);
+        assert_eq!(sweep(&mut replicas), ["stored"]);
+        set_absent(&mut replicas, is_absent, 101);
+        set_absent(&mut replicas, is_absent, 200);
+        assert_eq!(sweep(&mut replicas).len(), usize::from(is_absent));
+    }
+}
+
 #[test]
 fn the_oldest_tombstone_is_dropped_only_at_the_limit() {
     let mut replicas = replicas(0, 1);
+    set_absent(&mut replicas, false, 0);
+    set_absent(&mut replicas, false, 20);
     let late = Instant::ZERO + Duration::from_hours(24 * 365);
     put(&mut replicas, "kept", b"x", 1);
     for time in (3..).take(replicas.tombstones_max()) {
         put(&mut replicas, &format!("removed/{time}"), b"", time);
     }
-    assert!(replicas.drop_tombstone(late).is_none());
+    assert_eq!(replicas.surplus_tombstone(late), None);
     let before = replicas.digests(None, replicas.own);
     let position = put(&mut replicas, "oldest", b"", 2);
-    assert!(replicas.drop_tombstone(late).is_some() && replicas.drop_tombstone(late).is_none());
+    assert_eq!(replicas.surplus_tombstone(late), Some(position));
+    assert!(replicas.forget(position).is_some() && replicas.surplus_tombstone(late).is_none());
     assert!(!replicas.entries.contains_key(&position));
     assert_eq!(replicas.digests(None, replicas.own), before);
 }

@@ -134,9 +134,8 @@ impl Replicator<'_> {
             self.replicas.anti_entropy.pause_messages(self.now);
         }
         let replica = TopicReplica {
-            stamp,
-            message: tombstone(topic, REFUSAL_LIFE, self.now),
             is_refused: true,
+            ..TopicReplica::new(stamp, tombstone(topic, REFUSAL_LIFE, self.now))
         };
         self.replicas.put(position, replica);
         if self.replicas.tombstones.len() > self.replicas.tombstones_max() {
@@ -144,12 +143,12 @@ impl Replicator<'_> {
         }
     }
 
-    /// Drops an expired refusal, or a surplus tombstone; false if there is none.
+    /// Drops an expired refusal, or drops or pins a surplus tombstone; false if there is none.
     fn drop_tombstone(&mut self) -> bool {
-        let Some(forgotten) = self.replicas.drop_tombstone(self.now) else {
+        let Some(position) = self.replicas.surplus_tombstone(self.now) else {
             return false;
         };
-        if !forgotten.is_refused {
+        if let Some(forgotten) = self.replicas.forget(position).filter(|it| !it.is_refused) {
             self.drop_stored(forgotten.message.topic());
         }
         true
