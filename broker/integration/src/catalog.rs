@@ -160,6 +160,7 @@ impl Compiler {
                 bytes_max: config.mqtt.max_topic_length,
                 levels_max: config.mqtt.max_topic_levels,
                 has_delayed: config.delayed.enable,
+                has_certificates: config.retainer.sparkplug_aware,
             },
             variables: self.variables.clone(),
             formats: Some(Arc::new(registry.clone().with_jq(Arc::clone(&self.jq)))),

@@ -20,7 +20,7 @@ pub(crate) mod topic_limits;
 pub use self::counters::{BufferLevel, RuleCount, RuleCounters};
 pub use self::dead_letter::{DeadLetterRecord, FailedInput, Progress};
 pub use self::effects::{BufferEvent, RuleEffects, RuleReport};
-pub(crate) use self::effects::{FROM_MESSAGE_EVENT, Origin, Republication};
+pub(crate) use self::effects::{FROM_MESSAGE_EVENT, Origin, PendingAction, Republication};
 pub use self::lineage::Lineage;
 pub(crate) use self::order_key::partition_of_key;
 pub(crate) use self::publishers::Publisher;

@@ -15,7 +15,9 @@ use self::hooks::HookPoints;
 use crate::key::SessionKey;
 use crate::persistence::Journal;
 use crate::rng::Rng;
-use crate::rules::{Lineage, RewriteRule, RuleEffects, RuleEntry, RuleRunner, RuleSet, sparkplug};
+use crate::rules::{
+    Lineage, PendingAction, RewriteRule, RuleEffects, RuleEntry, RuleRunner, RuleSet, sparkplug,
+};
 use crate::settings::ShardInfo;
 
 pub(crate) use self::events::{Dropped, EventClient};
@@ -233,6 +235,19 @@ impl Tap {
             self.raise(&event, client.id, journal, now);
         }
         outputs(effects) > before
+    }
+
+    /// See [`RuleRunner::complete`].
+    pub(crate) fn complete(
+        &mut self,
+        action: &PendingAction,
+        refusal: Option<&str>,
+        (journal, now): (&Journal, Instant),
+        effects: &mut RuleEffects,
+    ) {
+        let state = &mut *self.state;
+        state.prepare(journal, now);
+        state.runner.complete(&state.set, action, refusal, effects);
     }
 
     /// Runs the rules that select an event about `client`.

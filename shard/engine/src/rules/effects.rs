@@ -7,8 +7,9 @@ use shard_rules::{HookMessage, Notification, Republished};
 use store_model::{Append, Number};
 use wire_message::{Expiry, Instant, Message, MessageRef, Provenance, PublisherId};
 
+use super::dead_letter::Progress;
 use super::lineage::Lineage;
-use super::set::RuleSet;
+use super::set::{RuleEntry, RuleSet};
 use crate::limits::{RULE_JOB_BYTES_MAX, RULE_JOB_MESSAGES_MAX};
 
 /// The publisher of a republished message. The IDs of clients are odd.
@@ -74,6 +75,20 @@ pub enum BufferEvent {
 pub(crate) struct Republication {
     pub(crate) message: Arc<Message>,
     pub(crate) origin: Origin,
+    /// Present for a rule's delayed message.
+    pub(crate) pending: Option<Box<PendingAction>>,
+}
+
+/// A republish to `$delayed/`, whose outcome only the shard knows. It keeps what a dead letter needs.
+#[derive(Clone, Debug)]
+pub(crate) struct PendingAction {
+    pub(super) entry: RuleEntry,
+    pub(super) lineage: Lineage,
+    pub(super) order_by: Box<str>,
+    /// All other actions count as done.
+    pub(super) progress: Progress,
+    /// The recorded input, unless it is too large. The actions of one input share it.
+    pub(super) event: Option<Arc<[u8]>>,
 }
 
 /// The ID of the rule that published a message, which is its `clientid`, and its lineage. `None`: rules skip the message.
@@ -112,6 +127,7 @@ impl RuleEffects {
         self.republications.push_back(Republication {
             message,
             origin: None,
+            pending: None,
         });
     }
 
@@ -136,8 +152,11 @@ impl RuleEffects {
             ..Lineage::default()
         };
         let origin = Some((name.into(), lineage));
-        self.republications
-            .push_back(Republication { message, origin });
+        self.republications.push_back(Republication {
+            message,
+            origin,
+            pending: None,
+        });
     }
 }
 

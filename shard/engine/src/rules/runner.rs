@@ -55,6 +55,8 @@ struct State {
     partitions: u16,
     /// Whether too much awaits the confirmation of partition leaders.
     are_leaders_behind: bool,
+    /// Whether a partition takes no messages, and those that wait for it may soon hold up publishers.
+    is_backlog_growing: bool,
     /// Whether a republished topic may have control characters.
     is_lenient: bool,
     /// The second that `errors` and `report_bytes` count.
@@ -117,8 +119,14 @@ impl RuleRunner {
         self.state.is_store_behind = is_store_behind;
     }
 
-    /// Sets the partition count and whether partition leaders are lagging.
-    pub(crate) const fn set_cluster_state(&mut self, partitions: u16, are_leaders_behind: bool) {
+    /// Sets the partition count, whether partition leaders are lagging, and whether much waits for a partition without one.
+    pub(crate) const fn set_cluster_state(
+        &mut self,
+        partitions: u16,
+        are_leaders_behind: bool,
+        is_backlog_growing: bool,
+    ) {
+        self.state.is_backlog_growing = is_backlog_growing;
         (self.state.partitions, self.state.are_leaders_behind) = (partitions, are_leaders_behind);
     }
 
@@ -403,9 +411,8 @@ impl Run<'_> {
         );
         let rewritten = |topic: &str| rewrite_mounted((&rewrite.0, rewrite.1), topic, client);
         let limits = self.set.options.topic_limits;
-        if let Some(why) = limits.refusal(message.topic.as_str(), rewritten) {
-            return Err(Failure::Failed(format!("republish: {why}")));
-        }
+        let checked = limits.check(message.topic.as_str(), rewritten);
+        let is_delayed = checked.map_err(|why| Failure::Failed(format!("republish: {why}")))?;
         let lineage = Lineage {
             depth: self.lineage.depth + 1,
             last_rule: tag,
@@ -420,9 +427,14 @@ impl Run<'_> {
         let message = to_message(&message, (publisher, serial.provenance()), self.state.now);
         self.effects.used = (messages + 1, bytes + message.cost_bytes());
         let origin = (!is_direct).then(|| (Arc::clone(&self.entry.id), lineage));
-        self.effects
-            .republications
-            .push_back(Republication { message, origin });
+        self.effects.republications.push_back(Republication {
+            message,
+            origin,
+            pending: None,
+        });
+        if is_delayed {
+            return Err(Failure::Pending);
+        }
         Ok(())
     }
 }

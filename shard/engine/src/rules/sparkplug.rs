@@ -50,6 +50,7 @@ pub(crate) fn certificate_of(birth: &MessageRef<'_>) -> Option<Republication> {
     Some(Republication {
         message: Arc::new(certificate.to_message()),
         origin: None,
+        pending: None,
     })
 }
 

@@ -2,6 +2,8 @@
 
 use wire_message::TopicRef;
 
+use super::sparkplug;
+
 /// The broker's settings that decide whether a topic can be published.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicLimits {
@@ -11,6 +13,8 @@ pub struct TopicLimits {
     pub levels_max: u16,
     /// Whether `$delayed/` is a prefix, and not an ordinary level.
     pub has_delayed: bool,
+    /// Whether the topics of Sparkplug certificates are reserved.
+    pub has_certificates: bool,
 }
 
 impl Default for TopicLimits {
@@ -19,43 +23,52 @@ impl Default for TopicLimits {
             bytes_max: u16::MAX,
             levels_max: u16::MAX,
             has_delayed: false,
+            has_certificates: false,
         }
     }
 }
 
 impl TopicLimits {
-    /// Why a rule cannot publish to `topic`, or to what `rewrite` makes of it.
+    /// Checks `topic` and what `rewrite` makes of it, and returns whether the message is delayed.
+    ///
+    /// # Errors
+    ///
+    /// Why a rule cannot publish to it.
     #[inline]
-    pub(super) fn refusal(
+    pub(super) fn check(
         self,
         topic: &str,
         rewrite: impl FnOnce(&str) -> Option<String>,
-    ) -> Option<&'static str> {
+    ) -> Result<bool, &'static str> {
         if !is_within(topic, self.bytes_max, self.levels_max) {
-            return Some("the topic exceeds `mqtt.max_topic_length` or `mqtt.max_topic_levels`");
+            return Err("the topic exceeds `mqtt.max_topic_length` or `mqtt.max_topic_levels`");
         }
-        self.refusal_of_prefix(topic).or_else(|| {
-            let target = split_delayed(topic).map_or(topic, |it| it.1.as_str());
-            let rewritten = rewrite(target)?;
-            let effective = [&topic[..topic.len() - target.len()], &rewritten].concat();
-            if TopicRef::new(&effective).is_err() {
-                return Some("the rewritten topic is invalid");
-            }
-            self.refusal_of_prefix(&effective)
-        })
+        let is_delayed = self.check_prefix(topic)?;
+        let target = split_delayed(topic).map_or(topic, |it| it.1.as_str());
+        let Some(rewritten) = rewrite(target) else {
+            return Ok(is_delayed);
+        };
+        let effective = [&topic[..topic.len() - target.len()], &rewritten].concat();
+        if TopicRef::new(&effective).is_err() {
+            return Err("the rewritten topic is invalid");
+        }
+        self.check_prefix(&effective)
     }
 
-    fn refusal_of_prefix(self, mut topic: &str) -> Option<&'static str> {
-        if self.has_delayed && topic.starts_with("$delayed/") {
+    fn check_prefix(self, mut topic: &str) -> Result<bool, &'static str> {
+        let is_delayed = self.has_delayed && topic.starts_with("$delayed/");
+        if is_delayed {
             let parts = split_delayed(topic).filter(|it| !it.1.as_str().starts_with("$delayed/"));
-            let Some((_, target)) = parts else {
-                return Some("the topic is not `$delayed/<seconds>/<topic>`");
-            };
+            let (_, target) = parts.ok_or("the topic is not `$delayed/<seconds>/<topic>`")?;
             topic = target.as_str();
         }
-        topic
-            .starts_with("$SYS/")
-            .then_some("only the broker publishes below `$SYS/`")
+        if topic.starts_with("$SYS/") {
+            Err("only the broker publishes below `$SYS/`")
+        } else if self.has_certificates && sparkplug::is_certificate(topic) {
+            Err("only the broker publishes below `$sparkplug/certificates/`")
+        } else {
+            Ok(is_delayed)
+        }
     }
 }
 

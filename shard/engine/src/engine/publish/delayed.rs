@@ -30,6 +30,18 @@ pub(crate) enum DelayError {
     Unavailable,
 }
 
+impl DelayError {
+    /// The reason of a rule's dead letter.
+    pub(super) const fn reason(self) -> &'static str {
+        match self {
+            Self::Full => "`delayed.max_delayed_messages` is reached",
+            Self::TooLong => "the delay is too long",
+            Self::Topic => "the topic can't be delayed",
+            Self::Unavailable => "the partition of the delayed message is unavailable",
+        }
+    }
+}
+
 /// When a message is due, and its number among all of this shard.
 pub(crate) type Position = (Instant, u64);
 

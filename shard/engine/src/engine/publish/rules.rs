@@ -11,6 +11,7 @@ use store_model::Operation;
 use wire_message::{Expiry, Instant, MessageRef, PublisherId, Qos};
 use wire_mqtt::{PacketId, Publish, ReasonCode};
 
+use super::delayed::DelayError;
 use super::job::{Job, Requester};
 use super::route::{Routed, Scope};
 use crate::clients::{API_CLIENT, Clients, EventClient, Wait, describe, limit};
@@ -23,8 +24,8 @@ use crate::metrics::Discard;
 use crate::persistence::Watermarks;
 use crate::routing::Envelope;
 use crate::rules::{
-    FROM_MESSAGE_EVENT, Lineage, Origin, Publisher, Republication, RuleEffects, RuleReport,
-    RuleSet, sparkplug,
+    FROM_MESSAGE_EVENT, Lineage, Origin, PendingAction, Publisher, Republication, RuleEffects,
+    RuleReport, RuleSet, sparkplug,
 };
 
 /// The acknowledgement of a PUBLISH.
@@ -44,6 +45,23 @@ impl Clients {
             && !self.lacks_memory(MemoryPressure::High)
         {
             effects.republications.push_back(certificate);
+        }
+    }
+
+    /// Handles a republication that is stored for later, or refused.
+    #[cold]
+    fn complete_action(
+        &mut self,
+        action: Option<Box<PendingAction>>,
+        stored: Result<Watermarks, DelayError>,
+        job: &mut Job,
+    ) {
+        let refusal = stored.map(|it| job.waits.join(&it)).err();
+        self.counters.messages_dropped += u64::from(refusal.is_some());
+        if let Some(action) = action {
+            let (refusal, journal) = (refusal.map(DelayError::reason), self.store.journal());
+            self.rules
+                .complete(&action, refusal, (journal, self.now), &mut job.effects);
         }
     }
 
@@ -333,24 +351,27 @@ impl Engine {
                 job.waits.join(&sent);
                 job.waits.join(&self.clients.flush(&mut job.effects, out));
             }
-            let Some(Republication { message, origin }) = job.effects.republications.pop_front()
+            let Some(Republication {
+                message,
+                origin,
+                pending,
+            }) = job.effects.republications.pop_front()
             else {
                 break;
             };
             let mut envelope = Envelope::shared(&message, now);
             let client = origin.as_ref().map_or("", |(rule, _)| rule);
             let Ok(changed) = self.clients.admit_message(client, envelope.message()) else {
-                self.clients.counters.messages_dropped += 1;
+                self.clients
+                    .complete_action(pending, Err(DelayError::Topic), &mut job);
                 continue;
             };
             if let Some(changed) = &changed {
                 envelope = Envelope::shared(changed, now);
             }
             if self.is_delayed_topic(envelope.message().topic) {
-                match self.delay(envelope.message(), (None, Some(&origin)), now, out) {
-                    Ok(stored) => job.waits.join(&stored),
-                    Err(_) => self.clients.counters.messages_dropped += 1,
-                }
+                let stored = self.delay(envelope.message(), (None, Some(&origin)), now, out);
+                self.clients.complete_action(pending, stored, &mut job);
                 continue;
             }
             envelope.is_urgent = job.is_urgent();

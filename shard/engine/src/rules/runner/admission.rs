@@ -39,7 +39,9 @@ impl RuleRunner {
         let mut found = self.try_rules((set, rules), (event, lineage), &mut dry_run);
         let (mut filters, mut rules) = (Vec::new(), Vec::new());
         while found.is_none() {
-            let Republication { message, origin } = dry_run.effects.republications.pop_front()?;
+            let Republication {
+                message, origin, ..
+            } = dry_run.effects.republications.pop_front()?;
             let Some((rule, lineage)) = origin else {
                 continue;
             };

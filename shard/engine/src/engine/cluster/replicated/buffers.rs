@@ -81,12 +81,10 @@ impl ActionBuffers<'_> {
 
     pub(super) fn update_rule_runner(&mut self) {
         let is_behind = !self.cluster.has_room_for_addressed();
-        let partitions = self.cluster.replication().settings.partitions;
-        self.clients
-            .rules
-            .state
-            .runner
-            .set_cluster_state(partitions, is_behind);
+        let state = self.cluster.replication();
+        let is_growing = !state.producer.can_hold_spare() && !state.reaches_all();
+        let runner = &mut self.clients.rules.state.runner;
+        runner.set_cluster_state(state.settings.partitions, is_behind, is_growing);
     }
 
     /// Exchanges the buffers' fill levels with the other nodes. Only shard 0 does this.

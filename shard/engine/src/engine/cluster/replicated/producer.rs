@@ -219,6 +219,11 @@ impl Producer {
         self.bytes < UNCONFIRMED_BYTES_MAX / 4
     }
 
+    /// The same for the dead letter of a QoS 0 message or an event. Those leave half of that room to publishers.
+    pub(super) const fn can_hold_spare(&self) -> bool {
+        self.bytes < UNCONFIRMED_BYTES_MAX / 8
+    }
+
     /// Whether a further offer would be held behind another, and there is no room for that.
     pub(super) const fn blocks_offers(&self) -> bool {
         self.failover.holds_assignments && !self.can_hold()
