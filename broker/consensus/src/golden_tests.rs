@@ -20,7 +20,7 @@ use crate::group::Status;
 use crate::map::MapChange;
 use crate::network::{MemberRequest, Request};
 use crate::raft::Change;
-use crate::{State, Types};
+use crate::{Parent, State, Types};
 
 fn pin<T: Serialize + DeserializeOwned>(samples: &mut Samples, name: &str, value: &Value) -> T {
     let decode = |text: &str| {
@@ -335,4 +335,13 @@ fn a_suspended_partition_matches_its_samples() {
     let map: PartitionMap = pin(samples, "map", &map);
     assert_eq!(map.suspended().len(), 1);
     pin::<MapDelta>(samples, "delta", &delta);
+}
+
+#[test]
+fn the_parent_of_a_map_that_was_recovered_again_matches_its_sample() {
+    let samples = &mut Samples::open(env!("CARGO_MANIFEST_DIR"), "recovery");
+    let parent = json!({
+        "id": map_id(3), "earlier": [map_id(2), map_id(1)], "survivors": [node(1)], "is_lossless": false,
+    });
+    assert_eq!(pin::<Parent>(samples, "parent", &parent).earlier.len(), 2);
 }

@@ -222,6 +222,23 @@ async fn a_node_does_not_recover_beside_a_refused_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lossy_recovery_opens_the_partitions_only_after_the_imports() {
+    let cluster = Cluster::of(&[A, B, C]).await;
+    cluster.beat(&[A, B, C], None).await;
+    cluster.isolate(&[A]);
+    sleep(Duration::from_secs(10)).await;
+    Box::pin(cluster.node(A).recover()).await.unwrap();
+    let recovered = cluster.map(A).unwrap().id;
+    let awaited = || Vec::from_iter(cluster.map(A).unwrap().map.importing());
+    cluster.beat(&[A], Some(recovered)).await;
+    assert_eq!(awaited(), [id(A)]);
+    let imported = report(A, Some(recovered), vec![Command::Imported(id(A))]);
+    cluster.node(A).report(imported);
+    cluster.beat(&[A], Some(recovered)).await;
+    assert!(awaited().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn neither_of_two_nodes_recovers_after_a_split() {
     for has_restarted in [false, true] {
         let cluster = Cluster::of(&[A, B]).await;
@@ -269,6 +286,7 @@ async fn only_one_of_two_nodes_recovers_by_itself_after_a_shutdown() {
         sleep(Duration::from_secs(10)).await;
         let after = cluster.map(A).unwrap();
         assert!(after.map.partitions().all(|(_, it)| it.history.0 == 0));
+        assert_eq!(after.map.importing().count(), 0);
         // No version may take the recovery as a reason to delete its copies.
         let is_lossless = |it| serde_json::to_value(it).unwrap()["is_lossless"] == true;
         let parent = after.parent.map(|it| (it.id, is_lossless(it)));

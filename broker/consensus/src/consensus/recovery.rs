@@ -1,6 +1,7 @@
 //! Restoring a majority after voters are lost for good.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex};
 
@@ -213,11 +214,16 @@ impl CommittedMap {
     /// Continues the map on `survivors` under a new ID, and records the old one as its parent.
     /// `is_current` means that no later version can have been committed without them.
     fn recover(&mut self, survivors: Vec<String>, is_current: bool, random: u64) {
-        let ids = survivors
+        let mut ids: BTreeSet<_> = survivors
             .iter()
             .filter_map(|it| NodeId::parse(it))
             .collect();
-        Arc::make_mut(&mut self.map).recover(&ids, is_current);
+        let map = Arc::make_mut(&mut self.map);
+        if !map.recover(&ids, is_current) {
+            // Any survivor may have set the lost sessions aside. One that has not says so in its next report.
+            ids.retain(|id| map.registration(*id).is_some());
+            map.await_imports(ids);
+        }
         let earlier = self.lineage().skip(1).take(EARLIER_MAPS_MAX).collect();
         self.parent = Some(Parent {
             id: self.id,
