@@ -103,6 +103,22 @@ impl ImportSource {
         self.map.as_deref()
     }
 
+    /// Durably names the map whose partitions it holds.
+    ///
+    /// # Errors
+    ///
+    /// If the table can't be written.
+    pub fn set_map(self, map: &[u8]) -> io::Result<()> {
+        let written = self.table.change([(&[MAP_KEY][..], Some(map))]);
+        written.map_err(io::Error::other)
+    }
+
+    /// Whether it comes from a cluster node's partitions, and not from standalone operation.
+    #[must_use]
+    pub fn has_partitions(&self) -> bool {
+        self.is_incomplete || !self.logs.is_empty()
+    }
+
     /// The epoch and index of a partition's last readable log entry; zeros if there was none.
     #[must_use]
     pub fn last_entry(&self, partition: u16) -> (u64, u64) {

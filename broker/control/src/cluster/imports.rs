@@ -119,6 +119,22 @@ impl Imports {
         });
     }
 
+    /// Assigns the copies of partitions whose map is unknown to `map`. Call it before the node follows any map.
+    pub(super) async fn assign_unknown(&self, map: MapId) -> io::Result<()> {
+        let (data_dir, map) = (self.data_dir.clone(), serde_json::to_vec(&map)?);
+        spawn_blocking(move || {
+            for folder in ImportSource::list(&data_dir)? {
+                let source = ImportSource::open(&folder)?;
+                let id = serde_json::from_slice::<MapId>(source.map().unwrap_or_default());
+                if id.is_err() && source.has_partitions() {
+                    source.set_map(&map)?;
+                }
+            }
+            Ok(())
+        })
+        .await?
+    }
+
     /// Durably copies all partitions of the store, for import into the next map.
     pub(super) async fn set_aside(&self, source: MapId) -> io::Result<()> {
         let (this, map) = (self.clone(), serde_json::to_vec(&source)?);

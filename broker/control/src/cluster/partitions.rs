@@ -88,7 +88,7 @@ impl Partitions {
 
     /// Periodically sends this node's heartbeat and proposals to the controller.
     async fn report(self, nodes: Arc<Nodes>, consensus: Consensus, gate: JoinGate) {
-        let own = nodes.own.node;
+        let (own, mut is_first_map) = (nodes.own.node, true);
         loop {
             let (follows, mut registration) = self.follower.state();
             if gate.is_stuck() {
@@ -98,6 +98,12 @@ impl Partitions {
             let current = consensus
                 .applied()
                 .and_then(|it| it.state.partitions.clone());
+            if let Some(current) = &current
+                && core::mem::take(&mut is_first_map)
+            {
+                // The import reports a copy that can't be opened.
+                _ = self.follower.identify_imports(current).await;
+            }
             let removals = nodes.removals_for_map();
             let mut proposals: Vec<_> = self.proposals.try_iter().chain(removals).collect();
             note_resignation(&proposals, &nodes);

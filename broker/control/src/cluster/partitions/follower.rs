@@ -74,6 +74,20 @@ impl MapFollower {
         self.state.borrow().clone()
     }
 
+    /// Finds the map of partitions that a repair has set aside without its ID, so that only lost ones are imported.
+    /// It must precede this process's registration in `current`.
+    pub(super) async fn identify_imports(&self, current: &CommittedMap) -> io::Result<()> {
+        let ((id, own), file) = (self.state(), self.file.clone());
+        if id.is_none()
+            && self.imports.is_pending()
+            && was_member(&current.map, own.member)
+            && spawn_blocking(move || load_id(&file)).await?? == MapId::UNKNOWN
+        {
+            self.imports.assign_unknown(current.id).await?;
+        }
+        Ok(())
+    }
+
     /// Whether this node can serve under the map.
     pub(super) fn accepts(&self, map: &PartitionMap, nodes: &Nodes) -> bool {
         map.level() >= FeatureLevel::OLDEST && self.check(map, nodes).is_ok()
