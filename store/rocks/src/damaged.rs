@@ -13,14 +13,14 @@ use crate::checkpoint::sync_folder;
 use crate::data_dir::STORE;
 use crate::incident::Incident;
 use crate::limits::{REFILLS_PER_DAY_MAX, VERIFY_STEP_BYTES};
-use crate::open::{CURRENT, RECORDS, database_error, lock, salvage_log, stored_format};
-use crate::partitions::{clear_lost, is_lost, mark};
+use crate::open::{CURRENT, RECORDS, database_error, lock, stored_format};
+use crate::partitions::{clear_lost, is_lost, mark, mark_salvaged};
 use crate::rebuild::{WORK, damage_cause, request_rebuild, withdraw_request};
 use crate::repair::restore_meta;
 use crate::reseed::mark_imported;
 use crate::swap::{clear, swap_in};
 use crate::view::View;
-use crate::{Database, OpenError, Options, ReadError, RepairError, Store, check_log};
+use crate::{Database, OpenError, Options, ReadError, RepairError, Store, check_log, wal};
 
 /// The marker file of a damaged store that the cluster can't replace. It is valid for one start.
 pub(crate) const KEPT: &str = "kept";
@@ -93,12 +93,20 @@ impl DamagedStore {
         }
         clear(&work)?;
         // The log may have entries of the action buffers beyond its damage.
-        salvage_log(folder)?;
+        let log_damage = wal::trim_torn_tail(&records)?;
+        if let Some(damage) = &log_damage {
+            mark_salvaged(folder)?;
+            wal::rewrite(&records, damage)?;
+        }
         let empty = Database::open_tables(folder, work.clone(), Options::default(), None)?;
         let is_complete = copy_buffers(&records, &empty)?;
         restore_meta(&empty)?;
         drop(empty);
         if !is_complete {
+            // Only now are the writes lost, since no refill replaces them.
+            if let Some(damage) = &log_damage {
+                wal::log_loss(&records, damage);
+            }
             clear(&work)?;
             return Ok(false);
         }

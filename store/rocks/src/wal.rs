@@ -182,11 +182,20 @@ fn batch_header(batch: &[u8]) -> Option<(u64, u64)> {
 /// If the logs of a locked, closed database are damaged, rewrites them with their intact batches so that recovery
 /// reaches their end. The originals and a report are kept beside the database. Safe to repeat after a crash.
 pub(crate) fn salvage(database: &Path) -> io::Result<()> {
-    let Some(damage) = scan(database)? else {
-        return Ok(());
-    };
+    scan(database)?.map_or(Ok(()), |damage| {
+        log_loss(database, &damage);
+        rewrite(database, &damage)
+    })
+}
+
+pub(crate) fn log_loss(database: &Path, damage: &LogDamage) {
     let kept = database.with_extension(DAMAGED);
     error!(code = "wal_damaged", %damage, originals = %kept.display(), "Acknowledged writes are lost: a write-ahead log is damaged");
+}
+
+/// Like [`salvage`] for known `damage`, but logs nothing.
+pub(crate) fn rewrite(database: &Path, damage: &LogDamage) -> io::Result<()> {
+    let kept = database.with_extension(DAMAGED);
     fs::create_dir_all(&kept)?;
     let keep = |path: &Path| kept.join(path.file_name().unwrap_or_default());
     let report = keep(&damage.file).with_extension(REPORT);
