@@ -28,8 +28,8 @@ use crate::salvage::{DamagedBlocks, has_extension, is_manifest};
 use crate::swap::clear;
 use crate::view::View;
 use crate::{
-    Database, DiskError, Existing, ImportError, KvTable, OpenError, Options, ReadError, import,
-    rebuild, wal,
+    Database, DiskError, Existing, ImportError, ImportSource, KvTable, OpenError, Options,
+    ReadError, import, rebuild, wal,
 };
 
 /// The folders in which a repair links to the tables, and builds the new database.
@@ -147,9 +147,9 @@ fn repair_store(
     let mut damage = Vec::new();
     let scratch = recover(records, &work, options, &mut damage)?;
     let is_incomplete = !damage.is_empty() || crate::partitions::is_incomplete(records);
-    let replicated = has_replicated(&scratch)?
-        .then(|| scratch.move_partitions(map, is_incomplete, to))
-        .transpose()?;
+    if has_replicated(&scratch)? {
+        scratch.move_partitions(map, is_incomplete, to)?;
+    }
     restore_meta(&scratch)?;
     let archive = work.join("archive");
     let mut saved = scratch.export(&mut BufWriter::new(File::create(&archive)?))?;
@@ -162,12 +162,15 @@ fn repair_store(
     clear(&scratch_path)?;
     let mut archive = BufReader::new(File::open(archive)?);
     import(&to.join(STORE), options, &mut archive, Existing::Keep)?;
-    for (count, more) in saved
-        .records
-        .iter_mut()
-        .zip(replicated.into_iter().flatten())
-    {
-        *count += more;
+    // The copy of the partitions also has what was only in their logs.
+    for folder in ImportSource::list(to)? {
+        let source = ImportSource::open(&folder)?;
+        for family in Family::PARTITIONED {
+            source.walk(family, &[], Bound::Unbounded, &mut |_, _| {
+                saved.records[usize::from(family.tag())] += 1;
+                ControlFlow::Continue(())
+            })?;
+        }
     }
     clear(&work)?;
     Ok(Repaired { saved, damage })

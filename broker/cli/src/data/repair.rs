@@ -33,11 +33,19 @@ pub(super) fn data_repair(
         for damage in &damage {
             writeln!(out, "{damage}")?;
         }
-        writeln!(
-            out,
-            "left out: {} records that are damaged or depend on lost ones",
-            saved.damaged
-        )?;
+        if !damage.is_empty() {
+            writeln!(
+                out,
+                "left out: the unreadable records of these files, whose number is unknown"
+            )?;
+        }
+        if damage.is_empty() || saved.damaged > 0 {
+            let count = saved.damaged;
+            writeln!(
+                out,
+                "left out: {count} records that are damaged or depend on lost ones"
+            )?;
+        }
         writeln!(out, "{}: ready to use as `node.data_dir`", to.display())?;
     }
     Ok(if saved.damaged == 0 && damage.is_empty() {

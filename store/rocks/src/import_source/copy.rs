@@ -80,8 +80,8 @@ impl Database {
         map: Option<&[u8]>,
         is_incomplete: bool,
         data_dir: &Path,
-    ) -> io::Result<Counts> {
-        let counts = write_source(data_dir, |emit| {
+    ) -> io::Result<()> {
+        write_source(data_dir, |emit| {
             mark_incomplete(is_incomplete, emit)?;
             copy_partitions(&View::of(self), map, emit)
         })?;
@@ -99,8 +99,7 @@ impl Database {
             &[u8::MAX; 64],
         );
         group.delete_range(Family::Log, &[], &[u8::MAX; 16]);
-        self.write_synced(&group).map_err(io::Error::other)?;
-        Ok(counts)
+        self.write_synced(&group).map_err(io::Error::other)
     }
 }
 
