@@ -26,6 +26,12 @@ impl FeatureLevel {
     /// From this level on, one of two voters announces its shutdown to the other.
     pub const STOP_NOTICE: Self = Self(4);
 
+    /// The limits of the dead letters of rules are replicated.
+    pub const RULE_DEAD_LETTERS: Self = Self(4);
+
+    /// A replicated queue may have `overflow = auto`.
+    pub const AUTO_OVERFLOW: Self = Self(4);
+
     /// The highest level that this version supports.
     pub const LATEST: Self = Self(4);
 

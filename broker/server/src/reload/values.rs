@@ -25,8 +25,14 @@ use crate::{environment, logging, start_check};
 
 /// The keys that the previous release does not know, with the feature level from which a cluster replicates them.
 const NEW_KEYS: [(&str, FeatureLevel); 2] = [
-    ("rule_engine.dead_letter_ttl", FeatureLevel(4)),
-    ("rule_engine.max_dead_letter_bytes", FeatureLevel(4)),
+    (
+        "rule_engine.dead_letter_ttl",
+        FeatureLevel::RULE_DEAD_LETTERS,
+    ),
+    (
+        "rule_engine.max_dead_letter_bytes",
+        FeatureLevel::RULE_DEAD_LETTERS,
+    ),
 ];
 
 /// A validated change.
@@ -77,11 +83,23 @@ impl Reload {
         Ok(())
     }
 
-    /// Refuses to replicate a key that a node of the cluster may not know: that node could apply no later change.
+    /// Refuses to replicate a key or a value that a node of the cluster may not know: that node could apply no later change.
     fn check_new_keys(&self, request: &ConfigChange) -> anyhow::Result<()> {
-        for (key, FeatureLevel(needed)) in NEW_KEYS {
+        let values = request.values.iter();
+        let values =
+            Effective::set_by(values.filter_map(|(key, it)| Some((&**key, it.as_deref()?))));
+        // A queue is listed as one value, in JSON.
+        let has_auto_overflow = values
+            .iter()
+            .any(|it| it.path.starts_with("queues.") && it.text.contains(r#""overflow":"auto""#));
+        let is_set = |key: &str| {
+            request.values.get(key).is_some_and(Option::is_some)
+                || values.iter().any(|it| it.path == key)
+        };
+        let new_value = ("overflow = auto", FeatureLevel::AUTO_OVERFLOW);
+        let new_keys = NEW_KEYS.into_iter().filter(|(key, _)| is_set(key));
+        for (key, FeatureLevel(needed)) in new_keys.chain(has_auto_overflow.then_some(new_value)) {
             if !request.is_node_only
-                && request.values.get(key).is_some_and(Option::is_some)
                 && let Some(cluster) = self.broker.as_ref().and_then(BrokerHandle::cluster)
                 && cluster.features.level < needed
             {

@@ -27,6 +27,12 @@ def test_a_cluster_reports_its_level_and_takes_no_limit_below_it(start, tmp_path
     refusal = node.cli("config", "set", "rule_engine.dead_letter_ttl", "7d", *config)
     assert refusal.returncode == 1 and "needs feature level 4" in refusal.stderr
 
+    node.expect_log("config_refused.*overflow = auto")
+    queue = ("config", "set", "queues.declared.q")
+    refusal = node.cli(*queue, "{ topic_filter = t, overflow = auto }", *config)
+    assert refusal.returncode == 1 and "needs feature level 4" in refusal.stderr
+    assert node.cli(*queue, "{ topic_filter = t, overflow = drop_oldest }", *config).returncode == 0
+
 
 def test_the_level_rises_when_the_last_limit_is_removed(start, tmp_path, idle):
     node, other = form(start, tmp_path, idle, lambda index: {LIMIT: 3} if index == 0 else {}, shards=(1, 1))
