@@ -32,6 +32,9 @@ impl FeatureLevel {
     /// A replicated queue may have `overflow = auto`.
     pub const AUTO_OVERFLOW: Self = Self(4);
 
+    /// The replicated configuration may have `authorization.no_match = auto`.
+    pub const AUTO_NO_MATCH: Self = Self(4);
+
     /// The highest level that this version supports.
     pub const LATEST: Self = Self(4);
 

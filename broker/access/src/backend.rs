@@ -196,7 +196,8 @@ impl BackendQuery {
         request.ok_or(is_http.then_some(Effect::Deny))
     }
 
-    /// Interprets the answer to an authorization request; `None` if it does not decide.
+    /// Interprets the answer to an authorization request; `None` if it does not decide. A failure ends the
+    /// evaluation like a denial, and [`crate::Progress::is_inconclusive`] tells the two apart.
     pub(crate) fn effect(
         &self,
         answer: Option<&Answer>,
@@ -210,14 +211,15 @@ impl BackendQuery {
                 decided.map(|(_, effect)| effect)
             }
             Some(
-                Answer::Deny
+                Answer::ClientError(_)
+                | Answer::Deny
                 | Answer::Keys(_)
                 | Answer::ScramVerifier(..)
                 | Answer::Unusable(_)
                 | Answer::User(_),
             ) => Some(Effect::Deny),
             None if self.on_timeout == OnTimeout::Deny => Some(Effect::Deny),
-            Some(Answer::ClientError(_) | Answer::Ignore) | None => None,
+            Some(Answer::Ignore) | None => None,
         }
     }
 }

@@ -61,7 +61,7 @@ pub enum DecisionReason<'a> {
 pub enum AuthzStep {
     /// Send this request to the backend, and pass its answer to [`Progress::set_answer`].
     Ask(BackendId, Request),
-    /// The final decision.
+    /// The final decision, which is undecided if all sources are disabled.
     Done(Permission),
 }
 
@@ -95,6 +95,8 @@ pub struct PolicySettings {
     pub bans: Bans,
     /// Authorization sources in order; the first match decides. If empty, every action is allowed.
     pub sources: Vec<Source>,
+    /// Whether `sources` is empty because all are disabled. What they would decide then stays undecided.
+    pub sources_disabled: bool,
     /// The effect if no source matches.
     pub no_match: Effect,
     /// Whether a denied action disconnects the client.
@@ -175,6 +177,9 @@ impl Policy {
                 return AuthzStep::Done(self.permission(effect));
             }
             progress.move_next(true);
+        }
+        if self.settings.sources_disabled {
+            return AuthzStep::Done(Permission::Undecided);
         }
         AuthzStep::Done(self.permission(self.settings.no_match))
     }
@@ -342,8 +347,13 @@ impl AclRules for Policy {
         }
         // Without sources everything is allowed, but `no_match` still applies to a client with its
         // own rules.
-        if self.settings.sources.is_empty() && client_rules.is_none() {
-            return (Permission::Allow, true);
+        if self.settings.sources.is_empty() {
+            if self.settings.sources_disabled {
+                return (Permission::Undecided, true);
+            }
+            if client_rules.is_none() {
+                return (Permission::Allow, true);
+            }
         }
         match self.evaluate_locally(principal, action) {
             Some((effect, is_matched)) => (self.permission(effect), is_matched),
@@ -381,7 +391,9 @@ impl Access for Policy {
     }
 
     fn permits_all(&self) -> bool {
-        self.settings.sources.is_empty() && !self.has_client_rules
+        self.settings.sources.is_empty()
+            && !self.settings.sources_disabled
+            && !self.has_client_rules
     }
 
     fn authenticates_usernames(&self) -> bool {

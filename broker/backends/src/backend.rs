@@ -274,8 +274,8 @@ impl Shared {
         let is_cacheable = match answer {
             Answer::Allow(grant) | Answer::ScramVerifier(_, grant) => grant.expires_at.is_none(),
             Answer::Keys(_) | Answer::Rules(_) | Answer::User(_) => true,
-            Answer::ClientError(_) | Answer::Deny | Answer::Ignore => self.settings.caches_denials,
-            Answer::Unusable(_) => false,
+            Answer::Deny | Answer::Ignore => self.settings.caches_denials,
+            Answer::ClientError(_) | Answer::Unusable(_) => false,
         };
         if is_cacheable && !self.settings.cache_ttl.is_zero() {
             let mut cache = locked(&self.cache);

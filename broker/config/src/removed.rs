@@ -1,5 +1,7 @@
 //! What earlier releases stored as run-time changes, and this one does not use: removed keys and values, and defaults that nobody chose.
 
+use serde_json::Value;
+
 use crate::changes::segments;
 use crate::document::parse_value;
 use crate::json::json;
@@ -32,6 +34,9 @@ pub(crate) fn migrated((key, mut change): (String, Change)) -> Option<(String, C
     if change.by == UPGRADE_AUTHOR && UPGRADE_KEYS.contains(&key.as_str()) {
         return None;
     }
+    if let Some(value) = without_publish_option(&key, &change.value) {
+        change.value = value;
+    }
     let keys = REMOVED_KEYS.map(|(key, _)| (key, None));
     let values = REMOVED_VALUES.map(|(key, values)| (key, Some(values)));
     for (removed, values) in keys.into_iter().chain(values) {
@@ -54,4 +59,24 @@ pub(crate) fn migrated((key, mut change): (String, Change)) -> Option<(String, C
         }
     }
     Some((key, change))
+}
+
+/// A change of ExHook servers without `refuse_publish_on_failure`, which is now part of `failed_action = deny`.
+fn without_publish_option(key: &str, text: &str) -> Option<String> {
+    const OPTION: &str = "refuse_publish_on_failure";
+    if !is_at_or_below(key, "exhook") || !text.contains(OPTION) {
+        return None;
+    }
+    let mut value = json(parse_value(text, &Origin::Default).ok()?);
+    let pointer = if key == "exhook" { "/servers" } else { "" };
+    let servers = value.pointer_mut(pointer)?.as_array_mut()?;
+    for server in servers.iter_mut().filter_map(Value::as_object_mut) {
+        if server
+            .remove(OPTION)
+            .is_some_and(|it| it == true || it == "true")
+        {
+            server.insert("failed_action".to_owned(), "deny".into());
+        }
+    }
+    Some(value.to_string())
 }

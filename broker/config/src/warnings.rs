@@ -45,19 +45,6 @@ pub(crate) fn of_documents(config: &Config) -> Vec<Finding> {
             &mut found,
         );
     }
-    for server in servers {
-        let (path, fields) = (&server.path, &server.value);
-        if fields["enable"].as_bool() != Some(false)
-            && fields["failed_action"] != "ignore"
-            && fields["refuse_publish_on_failure"].is_null()
-        {
-            let message = format!(
-                "`{path}` has `failed_action = deny`, but a message passes unfiltered if its call fails; \
-                 set `refuse_publish_on_failure` to `true` to refuse it, or to `false` to accept this"
-            );
-            found.push(Finding::new(&server.origin, message));
-        }
-    }
     found
 }
 

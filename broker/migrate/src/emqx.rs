@@ -186,6 +186,11 @@ fn extensions(root: &mut Section, draft: &mut Draft) {
     }
     for server in &mut servers {
         integration::tls(server, draft);
+        if server.get("failed_action") != "ignore" {
+            let how = "with `failed_action = deny`, Skein also refuses a message whose call fails, and clients until the server \
+                has registered its hooks. EMQX lets both pass, as `ignore` does";
+            draft.differs(&server.name(), how);
+        }
     }
     // Hooks can refuse clients, so Skein must accept them as they are.
     if !servers.is_empty() {

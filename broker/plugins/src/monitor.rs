@@ -43,7 +43,7 @@ pub(crate) async fn watch(broker: BrokerHandle, mut extensions: watch::Receiver<
         let unfiltered = current.enabled_servers().filter_map(|server| {
             let (name, at) = (&server.settings.name, (*lock(&server.bypassed_at))?);
             (at.elapsed() < ALARM_TIME).then(|| {
-                let message = format!("Messages pass unfiltered, because calls of the ExHook server `{name}` fail; `refuse_publish_on_failure` would refuse them");
+                let message = format!("Messages pass unfiltered, because calls of the ExHook server `{name}` fail, and it has `failed_action = ignore`");
                 (format!("exhook_unfiltered:{name}"), message)
             })
         });

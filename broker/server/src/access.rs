@@ -28,7 +28,7 @@ use tracing::{info, warn};
 use wire_message::Seed;
 
 use crate::file_watch::FileWatch;
-use acl::{acl_cache_excludes, expand_zones, read_rules, sources};
+use acl::{acl_cache_excludes, are_disabled, expand_zones, read_rules, sources};
 pub(crate) use backends::trust;
 use backends::{BackendBuilder, Database};
 pub(crate) use bootstrap::bootstrap_users;
@@ -58,7 +58,6 @@ pub(crate) fn load(
 ) -> anyhow::Result<Access> {
     let files = files::watch(config);
     let chain = config.authenticators();
-    let chain = chain.filter(|(_, authentication)| authentication.enable);
     let mut backends = Backends::default();
     let attributes = attributes(config)?;
     let chain: Vec<_> = chain
@@ -70,7 +69,7 @@ pub(crate) fn load(
     let cache = &config.authorization.cache;
     let settings = PolicySettings {
         anonymous: anonymous(config),
-        authenticated: config.authentication.iter().any(|entry| entry.enable),
+        authenticated: !config.authentication.is_empty(),
         own_chain_listeners: config.listeners_with_own_chain().map(Into::into).collect(),
         has_client_checks: chain.has_client_checks(),
         asks_without_password: chain.asks_without_password(),
@@ -79,9 +78,10 @@ pub(crate) fn load(
         open_listeners: open.map(|listener| listener.to_string().into()).collect(),
         bans: bans(config)?,
         sources: sources(config, &mut backends)?,
+        sources_disabled: are_disabled(config),
         no_match: match config.authorization.no_match {
             Permission::Allow => Effect::Allow,
-            Permission::Deny => Effect::Deny,
+            Permission::Auto | Permission::Deny => Effect::Deny,
         },
         deny_disconnects: config.authorization.deny_action == DenyAction::Disconnect,
         filtering: match config.authorization.filter_subscriptions {
@@ -168,7 +168,7 @@ fn tenants(config: &Config) -> Tenants {
 
 /// The addresses from which anonymous clients are accepted.
 pub(crate) fn anonymous(config: &Config) -> Anonymous {
-    let authenticated = config.authentication.iter().any(|entry| entry.enable);
+    let authenticated = !config.authentication.is_empty();
     match config.authentication_settings.allow_anonymous {
         AnonymousClients::Auto if authenticated => Anonymous::Nowhere,
         AnonymousClients::Auto | AnonymousClients::Loopback => Anonymous::Loopback,
@@ -197,11 +197,19 @@ fn link(
     backends: &mut Backends,
 ) -> anyhow::Result<Link> {
     let listeners = config.listeners.0.iter();
+    let listeners = listeners.map(|name| name.as_str().into()).collect();
+    if !config.enable {
+        return Ok(Link {
+            name: path.into(),
+            listeners,
+            ..Link::from(Authenticator::Disabled)
+        });
+    }
     Ok(Link {
         name: path.into(),
         precondition: precondition(&config.precondition, attributes)
             .with_context(|| format!("`{path}.precondition`"))?,
-        listeners: listeners.map(|name| name.as_str().into()).collect(),
+        listeners,
         mount_attributes: if config.allow_mountpoint_attrs {
             let tenant = attributes.tenant().into();
             MountAttributes::Allowed { tenant }
@@ -333,13 +341,6 @@ fn tokens(
         disconnect_after_expire: config.disconnect_after_expire,
         nbf_leeway: config.nbf_leeway.0,
     };
-    if !config.verify_claims.0.contains_key("aud") {
-        warn!(
-            code = "jwt_audience_unchecked",
-            authenticator = builder.path,
-            "Tokens for any audience are accepted"
-        );
-    }
     if !config.endpoint.is_empty() {
         let cache_ttl = config.refresh_interval.0;
         let (backend, request) = builder.keys(&config.endpoint, &config.http, cache_ttl)?;

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use broker_access::Anonymous;
+use broker_config::value::Permission;
 use broker_config::{Config, Finding, Listener, Override};
 use broker_control::Node;
 use shard_runtime::BoundListener;
@@ -139,15 +140,12 @@ pub(crate) fn listener(name: &str, bound: &[BoundListener], config: &Config) {
 
 /// Warns about a network listener that has no authentication.
 fn warn_if_unauthenticated(name: &str, listener: &Listener, config: &Config) {
-    let is_restricted = config
-        .authorization
-        .sources
-        .iter()
-        .any(|source| source.enable);
-    let is_authenticated = config
-        .authentication
-        .iter()
-        .any(|authenticator| authenticator.enable);
+    let is_restricted = match config.authorization.no_match {
+        Permission::Allow => config.authorization.sources.iter().any(|it| it.enable),
+        Permission::Auto => !config.authorization.sources.is_empty(),
+        Permission::Deny => true,
+    };
+    let is_authenticated = !config.authentication.is_empty();
     if listener.config.enable_authn && config.listeners_with_own_chain().any(|it| it == name) {
         return;
     }

@@ -258,11 +258,12 @@ pub(crate) fn random_id(context: &mut Context<'_>) -> u16 {
     u16::from_le_bytes([low, high])
 }
 
-/// Whether the broker refused for lack of capacity, so that a retry may succeed.
+/// Whether the broker refused for lack of capacity or because it could not check the request, so that a retry may succeed.
 pub(crate) const fn is_transient(reason: ReasonCode) -> bool {
     matches!(
         reason,
         ReasonCode::ServerUnavailable
+            | ReasonCode::ImplementationSpecificError
             | ReasonCode::ServerBusy
             | ReasonCode::ServerShuttingDown
             | ReasonCode::QuotaExceeded

@@ -225,14 +225,19 @@ impl Hook for Plugin {
         _ = self.invoke(cx, (Export::Event, None), fill, finish);
     }
 
-    fn subscribe(&self, cx: &mut HookContext, client: &Client<'_>, wanted: (&str, Qos)) -> bool {
+    fn subscribe(
+        &self,
+        cx: &mut HookContext,
+        client: &Client<'_>,
+        wanted: (&str, Qos),
+    ) -> Option<bool> {
         let fill = |input: &mut Input| {
             input.set_client(client);
             input.set_topic(wanted.0, wanted.1, false);
         };
         let call = (Export::Subscribe, Some(Requester::connected(client)));
         let called = self.invoke(cx, call, fill, |code, _| access(code));
-        called.is_ok_and(|access| access != Access::Deny)
+        called.ok().map(|access| access != Access::Deny)
     }
 
     fn call<'a>(

@@ -149,7 +149,8 @@ fn every_failure_follows_the_policy_has_no_effect_and_names_its_cause() {
         assert_eq!(publish(&passing, cx, input), Verdict::Pass, "{input}");
         // Access hooks deny, whatever the policy says.
         assert_eq!(login(&passing, input), Access::Failed);
-        assert!(!passing.subscribe(cx, &Client::default(), (input, Qos::AtMostOnce)));
+        let allowed = passing.subscribe(cx, &Client::default(), (input, Qos::AtMostOnce));
+        assert_eq!(allowed, None);
         assert_eq!(changed(&passing, cx, "C"), "t C!");
         assert_eq!((plugin.counts().failures, cx.publications.len()), (1, 0));
     }

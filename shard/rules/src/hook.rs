@@ -24,9 +24,14 @@ pub trait Hook: Debug + Send + Sync {
     /// Observes an event.
     fn event(&self, cx: &mut HookContext, evaluation: &mut Evaluation<'_>);
 
-    /// Whether a client may make a subscription that authorization has allowed.
-    fn subscribe(&self, _cx: &mut HookContext, _client: &Client<'_>, _: (&str, Qos)) -> bool {
-        true
+    /// Whether a client may make a subscription that authorization has allowed; `None` if the hook has failed.
+    fn subscribe(
+        &self,
+        _cx: &mut HookContext,
+        _client: &Client<'_>,
+        _: (&str, Qos),
+    ) -> Option<bool> {
+        Some(true)
     }
 
     /// Observes a client or session event that is not available to rules.

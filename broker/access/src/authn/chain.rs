@@ -33,6 +33,8 @@ pub enum Authenticator {
     Backend(BackendQuery),
     /// Checks on client properties.
     Checks(Checks),
+    /// An entry that is switched off. It decides nothing, but keeps its listeners from falling back to other entries.
+    Disabled,
     /// Passwords from a file or the built-in database.
     Passwords(Passwords),
     /// SCRAM, with verifiers fetched over HTTP.
@@ -142,7 +144,7 @@ impl Authenticator {
         match self {
             Self::Backend(query) => query.template.compares_locally(),
             Self::Passwords(passwords) => !passwords.scram_only,
-            Self::Checks(_) | Self::Scram(_) | Self::Tokens(_) => false,
+            Self::Checks(_) | Self::Disabled | Self::Scram(_) | Self::Tokens(_) => false,
         }
     }
 }
@@ -189,6 +191,17 @@ impl Chain {
     }
 
     fn serves(&self, link: &Link, listener: &str) -> bool {
+        !matches!(link.authenticator, Authenticator::Disabled) && self.is_assigned(link, listener)
+    }
+
+    /// Whether `listener` has authenticators, and all are disabled.
+    #[must_use]
+    pub fn is_disabled(&self, listener: &str) -> bool {
+        self.0.iter().any(|link| self.is_assigned(link, listener))
+            && !self.0.iter().any(|link| self.serves(link, listener))
+    }
+
+    fn is_assigned(&self, link: &Link, listener: &str) -> bool {
         let names = |link: &Link| link.listeners.iter().any(|name| **name == *listener);
         names(link) || link.listeners.is_empty() && !self.0.iter().any(names)
     }
@@ -210,7 +223,18 @@ impl Chain {
         progress: &mut Progress,
         context: &AuthContext<'_>,
     ) -> Step {
-        let step = self.run_authenticators(auth, progress, context);
+        if self.is_disabled(auth.listener) {
+            progress.position = self.0.len();
+            return Step::Done(Err(Refusal::UNAVAILABLE));
+        }
+        let mut step = self.run_authenticators(auth, progress, context);
+        // The backend that did not decide might have accepted the client. A wrong password still counts as a guess.
+        if let Step::Done(Err(refusal)) = &mut step
+            && auth.step.is_none()
+            && progress.is_inconclusive()
+        {
+            refusal.reason = Refusal::UNAVAILABLE.reason;
+        }
         // Once a key has verified the token, it does not matter that others could not.
         if matches!(step, Step::Done(Err(_)))
             && progress.claims.is_none()
@@ -260,8 +284,8 @@ impl Chain {
                 Authenticator::Passwords(passwords) => {
                     passwords.authenticate(auth, &mut progress.decoy, context)
                 }
-                // It handles only enhanced authentication.
-                Authenticator::Scram(_) => Outcome::Ignore,
+                // SCRAM handles only enhanced authentication.
+                Authenticator::Disabled | Authenticator::Scram(_) => Outcome::Ignore,
                 Authenticator::Tokens(tokens) => match tokens.authenticate(auth, progress, now) {
                     Ok(outcome) => outcome,
                     Err((backend, request)) => return Step::Ask(backend, request),
@@ -364,7 +388,10 @@ impl Chain {
         authenticators.any(|authenticator| match authenticator {
             Authenticator::Backend(query) => query.template.is_keyed_by_client_id(),
             Authenticator::Passwords(passwords) => passwords.user_key == UserKey::ClientId,
-            Authenticator::Checks(_) | Authenticator::Scram(_) | Authenticator::Tokens(_) => false,
+            Authenticator::Checks(_)
+            | Authenticator::Disabled
+            | Authenticator::Scram(_)
+            | Authenticator::Tokens(_) => false,
         })
     }
 }

@@ -49,6 +49,8 @@ pub(super) enum ClaimError<'a> {
     Expired,
     #[error("the token is not valid yet (`nbf`)")]
     NotYetValid,
+    #[error("the token names an audience (`aud`), and `verify_claims` expects none")]
+    UnexpectedAudience,
     #[error("the token's claim `{0}` is invalid")]
     Invalid(&'a str),
     #[error("the token's claim `{0}` does not match `verify_claims`")]
@@ -251,6 +253,14 @@ impl Tokens {
         })
     }
 
+    fn expects_audience(&self) -> bool {
+        self.settings
+            .claims
+            .iter()
+            .any(|(name, _)| &**name == "aud")
+            || self.members.iter().any(|(path, _)| path == "aud")
+    }
+
     /// Validates the claims of a token whose signature is verified, and returns what they grant.
     fn grant(
         &self,
@@ -268,6 +278,10 @@ impl Tokens {
             .map_or(0, |at| at.0.saturating_sub(now.0));
         if Duration::from_millis(ahead_ms) > self.settings.nbf_leeway {
             return Err(ClaimError::NotYetValid);
+        }
+        // RFC 7519 section 4.1.3.
+        if fields.get("aud").is_some_and(|it| !it.is_null()) && !self.expects_audience() {
+            return Err(ClaimError::UnexpectedAudience);
         }
         for (name, template) in &self.settings.claims {
             let expected = auth.fill(template);

@@ -30,7 +30,8 @@ pub enum Answer {
     Deny,
     /// No decision: continue with the next authenticator or source.
     Ignore,
-    /// Like [`Self::Ignore`], for an HTTP response with this 4xx status.
+    /// An HTTP response with this 4xx status, which may come from a proxy. The next authenticator is tried, but no
+    /// later ACL source, and a refusal is not final.
     ClientError(u16),
     /// The user's SCRAM verifier, and the grant if the exchange succeeds.
     ScramVerifier(Password, Grant),
@@ -39,7 +40,7 @@ pub enum Answer {
     /// The client's ACL rules.
     Rules(Arc<RuleSet>),
     /// An invalid reply, and what is wrong with it. The client's input may have caused it, so
-    /// unlike a timeout it always denies.
+    /// unlike a timeout it never passes the request on.
     Unusable(Box<str>),
     /// A user whose password the broker must still verify.
     User(StoredUser),
@@ -57,7 +58,7 @@ pub struct StoredUser {
 }
 
 /// Interprets an HTTP response: `{"result": "allow", "is_superuser": false, "expire_at": 1999999999, "acl": [...]}`
-/// with status 200, where only `result` is required. 204 allows. 4xx defers to the next authenticator or source,
+/// with status 200, where only `result` is required. 204 allows. 4xx is an [`Answer::ClientError`],
 /// unless the request was too long, which the client can cause. `None`: the status carries no answer.
 ///
 /// # Errors

@@ -128,8 +128,7 @@ impl Refusal {
         ..Self::UNKNOWN
     };
 
-    /// The credentials have expired or were issued to another client, or a SCRAM proof failed
-    /// after a backend failure.
+    /// The credentials have expired or were issued to another client.
     pub(crate) const STALE: Self = Self {
         is_password_guess: false,
         ..Self::UNKNOWN

@@ -57,6 +57,7 @@ fn items(settings: &PolicySettings) -> Vec<Item<'_>> {
 pub(super) fn between(before: &PolicySettings, after: &PolicySettings) -> Option<RuleSet> {
     // Without any source everything is allowed, whatever `no_match` says.
     if before.sources.is_empty() != after.sources.is_empty()
+        || before.sources_disabled != after.sources_disabled
         || before.no_match != after.no_match
         || before.deny_disconnects != after.deny_disconnects
         || before.filtering != after.filtering

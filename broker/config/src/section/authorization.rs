@@ -5,10 +5,10 @@ use crate::field::section;
 use crate::value::{DenyAction, FilterSubscriptions, Interval, List, Permission, SourceType};
 
 section! {
-    /// Publish and subscribe permissions. Without `sources`, everything is allowed.
+    /// Publish and subscribe permissions. Without `sources` and `no_match`, everything is allowed.
     pub struct AuthorizationConfig {
-        /// Decision when no ACL rule matches. Without `sources`, everything is allowed.
-        no_match: Permission = "deny",
+        /// Decision when no ACL rule matches. `auto` denies, but allows while `sources` is empty and the client has no rules of its own.
+        no_match: Permission = "auto",
         /// What to do when a publish or subscribe is denied: refuse only that operation (`ignore`), or `disconnect` the client.
         deny_action: DenyAction = "ignore",
         /// Which denied subscriptions are granted, and receive only the permitted messages: those that are allowed but for

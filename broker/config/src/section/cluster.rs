@@ -25,9 +25,9 @@ section! {
         /// File of seed nodes: one host name or address with its port per line; `#` starts a comment. Reloaded when it changes. While it is
         /// missing or invalid, its last valid content applies.
         seeds_file: String = "",
-        /// How long a node with seeds waits at its first start to find its cluster. Meanwhile, and until it has copied the cluster's settings,
-        /// users, ACL rules and bans, it is not ready and refuses clients. The first node of a new cluster waits the full time. `0s`: serve at
-        /// once, even if no seed answers.
+        /// How long new nodes wait for an existing cluster before they found one. At its first start, a node with seeds is not ready and refuses
+        /// clients until it has founded a cluster or copied the cluster's settings, users, ACL rules and bans. It founds none while no other
+        /// seed answers. `0s`: found a cluster and serve at once.
         join_wait: Interval = "10s"; in "0s..1h",
         /// Compress traffic to other nodes with LZ4, which saves bandwidth and costs CPU time on both ends. Nodes may differ in this
         /// setting.

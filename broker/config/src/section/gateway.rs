@@ -210,9 +210,7 @@ impl Config {
     /// The listeners whose clients are authenticated by their gateway's own chain.
     pub fn listeners_with_own_chain(&self) -> impl Iterator<Item = &str> {
         let entries = self.gateway.0.iter().flat_map(|it| &it.authentication);
-        let names = entries
-            .filter(|it| it.enable)
-            .flat_map(|it| &it.listeners.0);
+        let names = entries.flat_map(|it| &it.listeners.0);
         names.map(String::as_str)
     }
 }

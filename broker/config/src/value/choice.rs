@@ -83,7 +83,7 @@ choice! {
 
     /// Where anonymous clients are accepted from.
     pub enum AnonymousClients {
-        /// Loopback only, unless an authenticator is enabled.
+        /// Loopback only, unless an authenticator is configured.
         Auto = "auto",
         /// Nowhere.
         No = "false",
@@ -221,6 +221,8 @@ choice! {
     pub enum Permission {
         /// Allow.
         Allow = "allow",
+        /// Deny, unless there is no ACL.
+        Auto = "auto",
         /// Deny.
         Deny = "deny",
     }

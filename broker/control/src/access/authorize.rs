@@ -32,7 +32,7 @@ pub(crate) struct ExternalAuthorizer {
 pub(crate) struct AuthzJob {
     pub(crate) principal: OwnedPrincipal,
     pub(crate) requests: Vec<AclRequest>,
-    /// The cause of the check. A backend timeout must not revoke a permission that the client already has.
+    /// The cause of the check.
     pub(crate) trigger: AclTrigger,
 }
 
@@ -83,13 +83,11 @@ impl ExternalAuthorizer {
                     verdict(&access, &principal, acl_request, &mut time_left).await;
                 // The reply has one cache TTL for all requests of a packet.
                 cache_ttl = cache_ttl.min(access.cache_ttl(&principal, acl_request));
-                let is_undecided = !is_certain
-                    && match trigger {
-                        AclTrigger::Packet => false,
-                        AclTrigger::Resume | AclTrigger::Will => verdict != Permission::Allow,
-                        // Even an uncertain "allow" stays undecided, or it would never be checked again.
-                        AclTrigger::Recheck => true,
-                    };
+                // Only a certain denial is final. In a recheck even an uncertain "allow" stays undecided, or it would
+                // never be checked again.
+                let is_certain = is_certain && verdict != Permission::Undecided;
+                let is_undecided =
+                    !is_certain && (verdict != Permission::Allow || trigger == AclTrigger::Recheck);
                 verdicts.push(if is_undecided {
                     Permission::Undecided
                 } else {
@@ -139,7 +137,7 @@ async fn verdict(
         {
             AuthzStep::Done(permission) => {
                 access.record_authorization(&progress, permission);
-                let verdict = (permission, !progress.has_backend_failure());
+                let verdict = (permission, !progress.is_inconclusive());
                 if policy.is_unmatched(&progress) {
                     return call_hooks(access, (principal, acl_request), verdict).await;
                 }
@@ -193,11 +191,7 @@ async fn call_hooks(
         None => (permission, is_certain),
         Some(HookOutcome::Allow | HookOutcome::Superuser) => (Permission::Allow, is_certain),
         Some(HookOutcome::Deny) => (access.policy.deny(), is_certain),
-        // The shard denies it too, but does not acknowledge the message of an MQTT 3 client.
-        Some(HookOutcome::Failed) if access.policy.deny() == Permission::Deny => {
-            (Permission::Undecided, false)
-        }
-        Some(HookOutcome::Failed) => (access.policy.deny(), false),
+        Some(HookOutcome::Failed) => (Permission::Undecided, false),
     }
 }
 
@@ -308,7 +302,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_backend_failure_revokes_no_existing_permission() {
+    async fn a_backend_failure_denies_nothing() {
         let closed = scripts_testkit::Port::reserve().keep();
         let access = AccessChain {
             policy: Arc::new(Policy::new(PolicySettings {
@@ -322,11 +316,11 @@ mod tests {
         };
         let (replies, mut receiver) = mpsc::channel(1);
         let authorizer = ExternalAuthorizer::new(replies, Duration::from_mins(5));
-        let (undecided, denied) = (Permission::Undecided, Permission::Disconnect);
+        let undecided = Permission::Undecided;
         let (zero, minute) = (Duration::ZERO, Duration::from_mins(1));
         for (trigger, expected, expected_ttl) in [
             (AclTrigger::Resume, vec![undecided; 2], zero),
-            (AclTrigger::Packet, vec![denied; 2], zero),
+            (AclTrigger::Packet, vec![undecided; 2], zero),
             // The recheck stops at the first failure, and earlier verdicts stay cacheable.
             (AclTrigger::Recheck, vec![undecided], minute),
         ] {
@@ -339,7 +333,7 @@ mod tests {
 
     /// The clock is paused, so timeouts expire immediately.
     #[tokio::test(start_paused = true)]
-    async fn a_request_that_gets_no_slot_in_time_is_denied() {
+    async fn a_request_that_gets_no_slot_in_time_is_undecided() {
         let access = AccessChain {
             policy: Arc::new(Policy::new(PolicySettings {
                 sources: vec![source(0, server(true))],
@@ -357,7 +351,7 @@ mod tests {
         let scope = (ShardId(0), ConnectionKey::from_bits(1));
         ExternalAuthorizer::new(replies, second).authorize(access, scope, job(AclTrigger::Packet));
         let (_, verdicts, _) = authorized(receiver.recv().await);
-        assert_eq!(verdicts, [Permission::Deny; 2]);
+        assert_eq!(verdicts, [Permission::Undecided; 2]);
     }
 
     #[test]

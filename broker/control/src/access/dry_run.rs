@@ -259,7 +259,10 @@ impl AccessChain {
             match self.policy.advance(client, request, &mut progress) {
                 AuthzStep::Ask(backend, query) => {
                     let answer = self.query(backend, query, deadline);
-                    has_failed = matches!(answer, None | Some(Answer::Unusable(_)));
+                    has_failed = matches!(
+                        answer,
+                        None | Some(Answer::ClientError(_) | Answer::Unusable(_))
+                    );
                     progress.set_answer(answer);
                 }
                 AuthzStep::Done(permission) => break permission,

@@ -54,7 +54,7 @@ pub enum HookOutcome {
     Superuser,
     /// Denied.
     Deny,
-    /// Denied because the hook failed. This is neither cached nor counted as a wrong password.
+    /// The hook failed, so the client must try again. This is neither cached nor counted as a wrong password.
     Failed,
 }
 

@@ -3,6 +3,7 @@
 //! Until it has them it sends no heartbeats, so it is not ready and gets no partitions: a leader authenticates the
 //! persistent clients of all nodes.
 
+use core::sync::atomic::Ordering;
 use std::io;
 use std::path::Path;
 
@@ -47,10 +48,23 @@ impl Cluster {
         awaits_database(&self.nodes, &self.consensus, gate)
     }
 
+    /// See [`may_found`].
+    pub(crate) fn may_found(&self, waits_for_seeds: bool) -> bool {
+        may_found(&self.nodes, waits_for_seeds)
+    }
+
     /// See [`awaits_member`].
     pub(crate) fn awaits_member(&self, gate: &JoinGate) -> bool {
         awaits_member(&self.nodes, &self.consensus, gate)
     }
+}
+
+/// Whether this node may found a cluster. A node with an empty disk must neither admit clients nor serve empty sessions
+/// just because it cannot reach its cluster.
+pub(super) fn may_found(nodes: &Nodes, waits_for_seeds: bool) -> bool {
+    let peers = nodes.known_peers().borrow().clone();
+    let is_alone = !waits_for_seeds || nodes.is_only_seed.load(Ordering::Relaxed);
+    nodes.has_left() || peers.iter().any(|it| it.is_up) || peers.is_empty() && is_alone
 }
 
 /// Whether this node waits for a complete copy, from a cluster that it has found or has yet to find.

@@ -3,7 +3,6 @@
 mod copies;
 mod follower;
 
-use core::sync::atomic::Ordering;
 use core::time::Duration;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
@@ -16,7 +15,7 @@ use tokio::time::timeout_at;
 use tracing::error;
 
 use self::follower::MapFollower;
-use super::first_copy::awaits_database;
+use super::first_copy::{awaits_database, may_found};
 use super::imports::Imports;
 use super::nodes::Nodes;
 use super::rpc::Rpc;
@@ -118,7 +117,7 @@ impl Partitions {
             }
             let report = Report {
                 follows,
-                may_create: !gate.is_closed() && self.may_create(&nodes),
+                may_create: !gate.is_closed() && may_found(&nodes, self.waits_for_seeds),
                 importing: importing.iter().map(ToString::to_string).collect(),
                 heartbeat: nodes.complete(Heartbeat {
                     registration,
@@ -139,14 +138,6 @@ impl Partitions {
             }
             _ = timeout_at(next_tick(HEARTBEAT_INTERVAL), nodes.report_now.notified()).await;
         }
-    }
-
-    /// Whether this node allows a first partition map to be created. A node with an empty disk must not
-    /// serve empty sessions just because it cannot reach its cluster.
-    fn may_create(&self, nodes: &Nodes) -> bool {
-        let peers = nodes.known_peers().borrow().clone();
-        let is_alone = !self.waits_for_seeds || nodes.is_only_seed.load(Ordering::Relaxed);
-        nodes.has_left() || peers.iter().any(|it| it.is_up) || peers.is_empty() && is_alone
     }
 }
 

@@ -90,7 +90,8 @@ impl SeedResolver {
     pub(super) async fn run(mut self, found: mpsc::Sender<Vec<SocketAddr>>) {
         loop {
             let addresses = self.look_up().await;
-            let is_only_seed = addresses.iter().all(|it| *it == self.nodes.own.address);
+            let is_only_seed = self.unresolved.is_empty()
+                && addresses.iter().all(|it| *it == self.nodes.own.address);
             self.nodes
                 .is_only_seed
                 .store(is_only_seed, Ordering::Relaxed);

@@ -34,7 +34,7 @@ deny all subscribe $SYS/#,eq #,eq +/#
 allow all
 ";
 
-const NO_MATCH: &str = "not set, so what no rule matches is allowed, as in EMQX 5. EMQX 6 denies it: for that, write `deny`";
+const NO_MATCH: &str = "not set, so what no rule matches is denied, as in EMQX 6. EMQX 5 allows it: for that, write `allow`";
 
 const FILTERED: &str = "a wider subscription does not receive the topics that a rule denies. It is refused if it is \
     shared, if a backend comes before the rule that allows it, or with an authorization hook";
@@ -49,7 +49,12 @@ pub(super) fn translate(
     draft: &mut Draft,
 ) -> Acl {
     let has_no_match = section.has("no_match");
-    section.set_default("no_match", "allow");
+    let has_acl = section
+        .get("sources")
+        .as_array()
+        .is_none_or(|it| !it.is_empty());
+    let no_match = if has_acl { "deny" } else { "allow" };
+    let allows = section.get("no_match").as_str().unwrap_or(no_match) == "allow";
     let mut sources = sources(&mut section, authenticators.verify_names, paths, draft);
     let mut entries = authenticators.entries.iter();
     if entries.any(|it| it.settings["from"] == "username") {
@@ -60,21 +65,15 @@ pub(super) fn translate(
     }
     let acl = Acl {
         sources,
-        no_match: if section.get("no_match") == "allow" {
-            Effect::Allow
-        } else {
-            Effect::Deny
-        },
+        no_match: if allows { Effect::Allow } else { Effect::Deny },
     };
-    if !has_no_match && acl.needs_no_match() {
+    if !has_no_match && has_acl && acl.needs_no_match() {
+        // Written, so that it also holds if all sources are disabled, and therefore left out.
+        section.insert("no_match", no_match);
         draft.note(&section.key("no_match"), NO_MATCH);
     }
     let sources = acl.sources.iter().map(|it| it.entry.settings.clone());
-    let mut sources: Vec<_> = sources.collect();
-    // Without a source, Skein ignores `no_match`.
-    if sources.is_empty() && acl.no_match == Effect::Deny {
-        sources.push(json!({"type": "file", "rules": "deny all"}));
-    }
+    let sources: Vec<_> = sources.collect();
     draft.set("authorization.sources", sources, "authorization.sources");
     draft.set(
         "authorization.filter_subscriptions",

@@ -19,6 +19,9 @@ const ASKS_WITHOUT_PASSWORD: &str = "`http.ask_without_password` is on, as in EM
 const FAILURE: &str = "if it is down or its answer is invalid, EMQX tries the next authenticator, and Skein refuses the \
     client. For outages, see `questions.no_answer`";
 
+const AUDIENCE: &str =
+    "a token that has the claim `aud` is refused, unless you add that audience to `verify_claims`";
+
 /// The authenticators of all chains.
 pub(super) struct Authenticators {
     pub(super) entries: Vec<Entry>,
@@ -34,7 +37,7 @@ pub(super) fn translate(
     draft: &mut Draft,
 ) -> Authenticators {
     let general = chain(root.take_list("authentication"), paths, draft);
-    settings(root.take_section("authentication_settings"), draft);
+    let ignores_failures = settings(root.take_section("authentication_settings"), draft);
     let mut gateways = Vec::new();
     for (name, entries) in all.gateways {
         gateways.push((name, chain(entries, paths, draft)));
@@ -63,9 +66,14 @@ pub(super) fn translate(
     let mut entries = general;
     entries.append(&mut own_entries);
     admit_anonymous(entries.is_empty(), &anonymous, draft);
-    write("authentication", &entries, draft);
+    write("authentication", &entries, ignores_failures, draft);
     for (name, mut chain) in gateways {
-        write(&format!("gateway.{name}.authentication"), &chain, draft);
+        write(
+            &format!("gateway.{name}.authentication"),
+            &chain,
+            ignores_failures,
+            draft,
+        );
         entries.append(&mut chain);
     }
     Authenticators {
@@ -74,24 +82,30 @@ pub(super) fn translate(
     }
 }
 
-fn write(key: &str, chain: &[Entry], draft: &mut Draft) {
+fn write(key: &str, chain: &[Entry], ignores_failures: bool, draft: &mut Draft) {
+    let settings_of = |entry: &Entry| {
+        let mut settings = entry.settings.clone();
+        if ignores_failures && entry.is_external() {
+            settings["questions"]["no_answer"] = "ignore".into();
+        }
+        settings
+    };
     if !chain.is_empty() {
-        let chain: Vec<_> = chain.iter().map(|it| it.settings.clone()).collect();
+        let chain: Vec<_> = chain.iter().map(settings_of).collect();
         draft.set(key, chain, key);
     }
 }
 
-fn settings(mut settings: Section, draft: &mut Draft) {
-    if settings.take_flag("ignore_backend_failures") == Some(true) {
-        let why = "clients are refused while a backend is down: see `questions.no_answer`";
-        draft.lost(&settings.key("ignore_backend_failures"), why);
-    }
+/// Returns whether the next authenticator is tried when a backend fails.
+fn settings(mut settings: Section, draft: &mut Draft) -> bool {
+    let ignores_failures = settings.take_flag("ignore_backend_failures") == Some(true);
     if flag(&settings.get("node_cache")["enable"]) == Some(true) {
         settings.take("node_cache");
         let why = "every login reaches its backend, unless you set `questions.cache_ttl`";
         draft.lost(&settings.key("node_cache"), why);
     }
     draft.drop_rest(&settings, "see `questions.cache_ttl`");
+    ignores_failures
 }
 
 fn chain(entries: Vec<Section>, paths: &Paths<'_>, draft: &mut Draft) -> Vec<Entry> {
@@ -104,6 +118,9 @@ fn chain(entries: Vec<Section>, paths: &Paths<'_>, draft: &mut Draft) -> Vec<Ent
         let Some(mut entry) = backend::translate(&kind, entry, paths, draft) else {
             continue;
         };
+        if entry.kind == "jwt" && entry.settings["verify_claims"]["aud"].is_null() {
+            draft.note(&entry.name, AUDIENCE);
+        }
         if entry.kind == "jwt" || entry.is_http() {
             entry.settings["allow_mountpoint_attrs"] = true.into();
         }

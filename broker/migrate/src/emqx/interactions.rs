@@ -24,7 +24,7 @@ const UNAUTHENTICATED_LOOKUP: &str = "some listener does not authenticate user n
     unauthenticated name";
 
 const BACKEND_FAILURE: &str = "if it is down or its answer is invalid, EMQX tries the next source and `no_match`, and Skein \
-    denies. For outages, see `questions.no_answer`";
+    refuses the request as unavailable. For outages, see `questions.no_answer`";
 
 const REWRITE: &str =
     "if the `re` of the last matching rule fails, Skein tries earlier rules, and EMQX does not";

@@ -79,7 +79,7 @@ pub(crate) fn authorization(
 }
 
 impl AccessRequest {
-    /// Calls the servers in order. The last result applies.
+    /// Calls the servers in order. The last result applies. A failure that is ignored does not make a refusal final.
     pub(crate) async fn decide(
         self,
         servers: &[Arc<Server>],
@@ -88,14 +88,16 @@ impl AccessRequest {
         let mut decision = None;
         for server in servers {
             let request = self.fields.clone().integer(self.result_number, result);
-            let call =
-                server.call_with_result(self.point, request, |response| Ok(response.bool_result));
+            let call = server.call_with_result((self.point, None), request, |response| {
+                Ok(response.bool_result)
+            });
             let (outcome, is_last) = match call.await {
                 Ok(Some((true, is_last))) => (HookOutcome::Allow, is_last),
                 Ok(Some((false, is_last))) => (HookOutcome::Deny, is_last),
                 Err(_) if server.settings.failed_action == FailedAction::Deny => {
                     (HookOutcome::Failed, true)
                 }
+                Err(_) if !result && decision.is_none() => (HookOutcome::Failed, false),
                 Ok(None) | Err(_) => continue,
             };
             result = outcome == HookOutcome::Allow;

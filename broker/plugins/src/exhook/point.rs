@@ -72,6 +72,12 @@ impl Registration {
         specs.iter().map(one).collect::<Result<_, _>>().map(Self)
     }
 
+    /// Every hook that can refuse something, for all topics.
+    pub(super) fn of_all_checks() -> Self {
+        let points = [Point::Authenticate, Point::Authorize, Point::Publish];
+        Self(points.map(|point| (point, Vec::new())).into())
+    }
+
     pub(crate) fn has(&self, point: Point) -> bool {
         self.0.contains_key(&point)
     }

@@ -169,7 +169,6 @@ pub(super) struct HookSpec {
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct ValuedResponse {
-    /// 0 is `CONTINUE`.
     #[prost(int32, tag = 1)]
     pub(super) kind: i32,
     #[prost(bool, optional, tag = 3)]
@@ -179,6 +178,7 @@ pub(super) struct ValuedResponse {
 }
 
 impl ValuedResponse {
+    pub(super) const CONTINUE: i32 = 0;
     pub(super) const IGNORE: i32 = 1;
     pub(super) const STOP_AND_RETURN: i32 = 2;
 }

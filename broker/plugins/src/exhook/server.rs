@@ -12,13 +12,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info};
-use wire_message::Seed;
+use wire_message::{Seed, TopicRef};
 
 use super::counts::Counters;
 use super::grpc::{CallError, Channel, Endpoint};
 use super::point::{HookSpecs, Registration};
 use super::proto::{DESCRIPTION, Fields, LoadedResponse, VERSION, ValuedResponse, with_field_1};
 use super::{CallCounts, Point, ServerSettings};
+use crate::FailedAction;
 use crate::executor::lock;
 use crate::limits::{ATTEMPTS_MAX, EVENT_BYTES_MAX};
 use crate::plugins::Node;
@@ -60,7 +61,8 @@ pub struct Server {
     pub(super) node: Arc<Node>,
     endpoint: Endpoint,
     link: watch::Sender<Link>,
-    registration: Mutex<Arc<Registration>>,
+    /// `None` until it has registered its hooks with this node.
+    registration: Mutex<Option<Arc<Registration>>>,
     /// Indexed by hook point ([`Point`]). The last element is the total.
     counters: Box<[Counters]>,
     sampled_at: Mutex<Instant>,
@@ -79,7 +81,8 @@ impl Server {
     pub(crate) fn new(document: &Value, node: &Arc<Node>) -> Result<Arc<Self>, String> {
         let settings = ServerSettings::parse(document)?;
         let stored = fs::read(node.folder.path(&file_name(&settings))).unwrap_or_default();
-        let stored = serde_json::from_slice(&stored).unwrap_or_default();
+        let stored = serde_json::from_slice::<HookSpecs>(&stored).ok();
+        let registration = stored.and_then(|specs| Registration::new(&specs).ok());
         let queues = (0..settings.pool_size).map(|_| mpsc::unbounded_channel());
         let (queues, unstarted): (Vec<_>, _) = queues.unzip();
         Ok(Arc::new(Self {
@@ -88,7 +91,7 @@ impl Server {
             document: document.clone(),
             node: Arc::clone(node),
             link: watch::Sender::new(None),
-            registration: Mutex::new(Arc::new(Registration::new(&stored).unwrap_or_default())),
+            registration: Mutex::new(registration.map(Arc::new)),
             counters: (0..=Point::ALL.len())
                 .map(|_| Counters::default())
                 .collect(),
@@ -115,7 +118,7 @@ impl Server {
     /// The hooks that it has registered, each with its topic filters and its calls.
     #[must_use]
     pub fn hooks(&self) -> Vec<(&'static str, Vec<String>, CallCounts)> {
-        let registration = self.registration();
+        let registration = lock(&self.registration).clone().unwrap_or_default();
         let hooks = registration.0.iter().map(|(point, filters)| {
             let filters = filters.iter().map(|it| it.as_str().to_owned()).collect();
             (point.name(), filters, self.counters[*point as usize].read())
@@ -129,8 +132,13 @@ impl Server {
         self.counters[Point::ALL.len()].read()
     }
 
+    /// The hooks to call. With `failed_action = deny`, a server that has not registered may have any of them.
     pub(crate) fn registration(&self) -> Arc<Registration> {
-        Arc::clone(&lock(&self.registration))
+        let registered = lock(&self.registration).clone();
+        registered.unwrap_or_else(|| match self.settings.failed_action {
+            FailedAction::Deny => Arc::new(Registration::of_all_checks()),
+            FailedAction::Ignore => Arc::default(),
+        })
     }
 
     pub(crate) fn forget_registration(&self) {
@@ -245,8 +253,8 @@ impl Server {
             .map_err(|error| error.to_string())?
             .hooks;
         let specs: HookSpecs = hooks.into_iter().map(|it| (it.name, it.topics)).collect();
-        let registration = Arc::new(Registration::new(&specs)?);
-        if registration != self.registration() {
+        let registration = Some(Arc::new(Registration::new(&specs)?));
+        if registration != *lock(&self.registration) {
             let (folder, name) = (self.node.folder.clone(), file_name(&self.settings));
             let json = serde_json::to_vec(&specs).map_err(|error| error.to_string())?;
             // The hooks work without the file, until the next start.
@@ -330,17 +338,30 @@ impl Server {
     /// Calls a hook. Returns the decoded result and whether it ends the chain, or `None` if it is to be ignored.
     pub(super) async fn call_with_result<T>(
         &self,
-        point: Point,
+        (point, topic): (Point, Option<TopicRef<'_>>),
         request: Fields,
         read: impl FnOnce(ValuedResponse) -> Result<Option<T>, String>,
     ) -> Result<Option<(T, bool)>, String> {
+        let is_registered = lock(&self.registration).is_some();
+        if !is_registered {
+            let connected = self.within_timeout(self.channel()).await;
+            connected.inspect_err(|_| self.count(point, false))?;
+        }
+        // The caller's snapshot may be older than the registration.
+        if !self.registration().wants(point, topic) {
+            return Ok(None);
+        }
         let decode = |bytes| {
             let response = ValuedResponse::decode(bytes).map_err(|error| error.to_string())?;
-            if response.kind == ValuedResponse::IGNORE {
-                return Ok(None);
+            match response.kind {
+                ValuedResponse::CONTINUE => Ok(read(response)?.map(|value| (value, false))),
+                ValuedResponse::IGNORE => Ok(None),
+                ValuedResponse::STOP_AND_RETURN => {
+                    let value = read(response)?.ok_or("the response has no value")?;
+                    Ok(Some((value, true)))
+                }
+                kind => Err(format!("the response has the unknown type {kind}")),
             }
-            let is_last = response.kind == ValuedResponse::STOP_AND_RETURN;
-            Ok(read(response)?.map(|value| (value, is_last)))
         };
         self.call(point, request, decode).await
     }

@@ -240,17 +240,19 @@ async fn call_publish_hooks(
                 .map(|answer| publish_verdict(&message, answer, retain));
             answer.transpose()
         };
-        let call =
-            server.call_with_result(Point::Publish, with_field_1(message.encode_to_vec()), read);
+        let (topic, request) = (
+            TopicRef::new(&message.topic).ok(),
+            with_field_1(message.encode_to_vec()),
+        );
+        let call = server.call_with_result((Point::Publish, topic), request, read);
         let (answer, is_last) = match call.await {
             Ok(Some(answer)) => answer,
-            Err(_) if server.settings.refuse_publish_on_failure => return Verdict::Refuse,
+            Err(_) if server.settings.failed_action == FailedAction::Deny => {
+                return Verdict::Refuse;
+            }
             Ok(None) => continue,
             Err(_) => {
                 *lock(&server.bypassed_at) = Some(tokio::time::Instant::now());
-                if server.settings.failed_action == FailedAction::Deny {
-                    break;
-                }
                 continue;
             }
         };

@@ -20,12 +20,8 @@ pub struct ServerSettings {
     pub url: String,
     /// The time limit of one call.
     pub request_timeout: Interval,
-    /// How the failure of a hook with a result is handled. For `message.publish`, `deny` only skips the later servers.
+    /// How the failure of a hook with a result is handled. `deny` also holds until the server has registered its hooks.
     pub failed_action: FailedAction,
-    /// Whether a message is refused when its call of `message.publish` fails. It is shown only if it is set, because earlier
-    /// versions refuse the key.
-    #[serde(skip_serializing_if = "core::ops::Not::not")]
-    pub refuse_publish_on_failure: bool,
     /// TLS settings, for an `https` URL.
     pub ssl: Tls,
     /// Accepted and ignored.
@@ -66,7 +62,6 @@ impl Default for ServerSettings {
             url: String::new(),
             request_timeout: Interval::seconds(5),
             failed_action: FailedAction::Deny,
-            refuse_publish_on_failure: false,
             ssl: Tls::default(),
             socket_options: Map::new(),
             auto_reconnect: Reconnect(Some(Duration::from_mins(1))),

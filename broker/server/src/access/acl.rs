@@ -9,7 +9,7 @@ use broker_access::{
     Source, rules_of_file,
 };
 use broker_backends::Backends;
-use broker_config::value::SourceType;
+use broker_config::value::{Permission, SourceType};
 use broker_config::{AuthorizationCacheConfig, Config};
 use tracing::info;
 
@@ -69,8 +69,21 @@ pub(super) fn sources(config: &Config, backends: &mut Backends) -> anyhow::Resul
             ..query
         }));
     }
+    let authorization = &config.authorization;
+    if authorization.sources.is_empty() && authorization.no_match == Permission::Deny {
+        // A policy without any source allows everything.
+        rules = Some(Vec::new());
+    }
     all.extend(rules.map(RuleSet::new).map(Source::Rules));
     Ok(all)
+}
+
+/// Whether there are ACL sources, all are disabled, and `no_match` does not allow in their place.
+pub(super) fn are_disabled(config: &Config) -> bool {
+    let sources = &config.authorization.sources;
+    config.authorization.no_match != Permission::Allow
+        && !sources.is_empty()
+        && sources.iter().all(|source| !source.enable)
 }
 
 /// The mount points by listener, if there is a source that may send them.

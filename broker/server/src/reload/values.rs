@@ -96,9 +96,15 @@ impl Reload {
             request.values.get(key).is_some_and(Option::is_some)
                 || values.iter().any(|it| it.path == key)
         };
-        let new_value = ("overflow = auto", FeatureLevel::AUTO_OVERFLOW);
+        let has_auto_no_match = values
+            .iter()
+            .any(|it| it.path == "authorization.no_match" && it.text.contains("auto"));
+        let new_values = [
+            has_auto_overflow.then_some(("overflow = auto", FeatureLevel::AUTO_OVERFLOW)),
+            has_auto_no_match.then_some(("no_match = auto", FeatureLevel::AUTO_NO_MATCH)),
+        ];
         let new_keys = NEW_KEYS.into_iter().filter(|(key, _)| is_set(key));
-        for (key, FeatureLevel(needed)) in new_keys.chain(has_auto_overflow.then_some(new_value)) {
+        for (key, FeatureLevel(needed)) in new_keys.chain(new_values.into_iter().flatten()) {
             if !request.is_node_only
                 && let Some(cluster) = self.broker.as_ref().and_then(BrokerHandle::cluster)
                 && cluster.features.level < needed

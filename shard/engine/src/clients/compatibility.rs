@@ -45,12 +45,8 @@ impl Clients {
         let Some(connection) = connection.filter(|_| self.settings.emqx_compatibility) else {
             return false;
         };
-        let pending = connection.pending_mut();
-        // Without a decision, the client tries again instead of losing a will that may be allowed.
-        let answer = pending.authorized.as_ref();
-        pending.is_will_withheld =
-            answer.is_none_or(|it| !it.verdicts.contains(&crate::access::Permission::Undecided));
-        pending.is_will_withheld
+        connection.pending_mut().is_will_withheld = true;
+        true
     }
 
     /// Whether the will of the current CONNECT has been dropped.

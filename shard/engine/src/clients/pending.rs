@@ -273,9 +273,18 @@ pub(crate) enum Authorization {
 impl Authorization {
     pub(crate) const ALL: Self = Self::Known(Vec::new());
 
+    /// The result of an action that an ACL source or a hook could not check. Unlike a denial it is not final. An MQTT 3
+    /// client cannot be told so, and is disconnected without an acknowledgement.
+    pub(crate) const UNAVAILABLE: ReasonCode = ReasonCode::ImplementationSpecificError;
+
     /// Whether everything is known to be allowed.
     pub(crate) fn allows_all(&self) -> bool {
         matches!(self, Self::Known(verdicts) if verdicts.iter().all(Result::is_ok))
+    }
+
+    /// Whether an action could not be checked.
+    pub(crate) fn is_unavailable(&self) -> bool {
+        matches!(self, Self::Known(verdicts) if verdicts.contains(&Err(Self::UNAVAILABLE)))
     }
 
     pub(crate) fn of(permissions: &[Permission]) -> Self {
@@ -284,9 +293,8 @@ impl Authorization {
         }
         let verdict = |permission: &Permission| match permission {
             Permission::Allow => Ok(()),
-            Permission::Deny | Permission::Disconnect | Permission::Undecided => {
-                Err(ReasonCode::NotAuthorized)
-            }
+            Permission::Deny | Permission::Disconnect => Err(ReasonCode::NotAuthorized),
+            Permission::Undecided => Err(Self::UNAVAILABLE),
         };
         Self::Known(permissions.iter().map(verdict).collect())
     }

@@ -164,7 +164,7 @@ impl Engine {
         until: Instant,
         out: &mut Outputs,
     ) {
-        let is_packet = matches!(trigger, AclTrigger::Packet | AclTrigger::Will);
+        let is_packet = trigger == AclTrigger::Packet;
         if let Some(connection) = self.clients.connections.get_mut(key) {
             let pending = connection.pending_mut();
             if is_packet {

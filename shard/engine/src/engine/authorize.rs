@@ -263,15 +263,21 @@ impl AclHandler<'_> {
             }
             None => return Authorization::Disconnect,
         };
+        let authorization = Authorization::of(&permissions);
         for ((action, _), permission) in checked.iter().zip(&permissions) {
             if *permission != Permission::Allow {
                 let act = act(action.to_request());
                 let clients = &mut *self.clients;
-                let why = (DenyReason::Access, ReasonCode::NotAuthorized);
-                clients.report_denial(&principal, act, why, out);
+                let is_undecided = *permission == Permission::Undecided;
+                let reason = if is_undecided && authorization.is_unavailable() {
+                    Authorization::UNAVAILABLE
+                } else {
+                    ReasonCode::NotAuthorized
+                };
+                clients.report_denial(&principal, act, (DenyReason::Access, reason), out);
             }
         }
-        Authorization::of(&permissions)
+        authorization
     }
 
     /// Revalidates cached decisions from an earlier policy version that the changes do not affect.
@@ -379,19 +385,15 @@ impl AclHandler<'_> {
         };
         self.clients.park(key, Wait::Authorized);
         let deferred_by = self.clients.authorizer.version();
-        let mut trigger = AclTrigger::Packet;
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.pending_mut().deferred_by = deferred_by;
-            if connection.session.is_none() && self.clients.settings.emqx_compatibility {
-                trigger = AclTrigger::Will;
-            }
         }
         self.clients.counters.client_authorize += 1;
         out.control(ControlOutput::Authorize {
             connection: key,
             principal,
             requests,
-            trigger,
+            trigger: AclTrigger::Packet,
         });
         Authorization::Deferred
     }

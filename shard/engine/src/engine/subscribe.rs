@@ -155,6 +155,10 @@ impl Engine {
                     .hook_subscribe(session, request.filter, request.qos)
             };
             let verdict = verdict.and_then(hooks);
+            // The only failure code of a 3.x SUBACK would look like a denial.
+            if !is_v5 && verdict == Err(Authorization::UNAVAILABLE) {
+                return self.disconnect(key, Authorization::UNAVAILABLE, now, out);
+            }
             if verdict.is_err() {
                 let filter = Some(request.filter);
                 self.clients.note(session, Cause::SubscribeDenied, filter);

@@ -50,8 +50,8 @@ pub enum ControlInput {
         connection: ConnectionKey,
         /// Copied from the request.
         trigger: AclTrigger,
-        /// One decision per request, in order. An undecided action is denied unless it was already
-        /// granted. An MQTT 3 publisher gets no acknowledgement for such a message.
+        /// One decision per request, in order. An undecided action could not be checked: it is not
+        /// acknowledged, the client is told to try again, and nothing that it has is revoked.
         verdicts: Vec<Permission>,
         /// How long the decisions may be cached.
         ttl: Duration,
@@ -195,13 +195,10 @@ pub enum ControlOutput {
 pub enum AclTrigger {
     /// A packet from the client. The connection waits, holding only its table entry.
     Packet,
-    /// The client resumes a session, and waits. An action that no source can decide must stay
-    /// undecided instead of being denied.
+    /// The client resumes a session, and waits.
     Resume,
     /// The ACL has changed. Like [`Self::Resume`], but the connection does not wait.
     Recheck,
-    /// Like [`Self::Packet`], for a will that is dropped if it is denied. It stays undecided as with [`Self::Resume`].
-    Will,
 }
 
 /// An owned [`Principal`](crate::Principal), for requests to the control plane.

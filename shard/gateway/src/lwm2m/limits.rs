@@ -39,3 +39,6 @@ pub(crate) const RESULT_LIFETIME: Duration = Duration::from_mins(5);
 
 /// How long a bootstrap may take.
 pub(crate) const BOOTSTRAP_TIME: Duration = Duration::from_mins(5);
+
+/// The pause before a report is published again after a transient refusal.
+pub(super) const REPORT_RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -6,12 +6,14 @@ use serde_json::{Map, Value as Json, json};
 use wire_coap::lwm2m::{self, Objects, Path, format};
 use wire_coap::{Code, Message, link, option};
 use wire_message::{Instant, Qos, TopicRef};
-use wire_mqtt::{Packet, Publish};
+use wire_mqtt::{Packet, PacketId, Publish};
 
 use super::Lwm2m;
 use super::command::Subject;
-use super::limits::{QUEUE_BYTES_MAX, REPORTS_MAX, RESULT_LIFETIME, RESULTS_MAX};
-use crate::upstream::{Upstream, success};
+use super::limits::{
+    QUEUE_BYTES_MAX, REPORT_RETRY_INTERVAL, REPORTS_MAX, RESULT_LIFETIME, RESULTS_MAX,
+};
+use crate::upstream::{Upstream, is_transient, success};
 use crate::{Context, Counter};
 
 /// The messages that wait for the broker, and the latest responses.
@@ -19,7 +21,10 @@ use crate::{Context, Counter};
 pub(super) struct Reports {
     queue: VecDeque<(Channel, String)>,
     dropped: usize,
-    unacknowledged: usize,
+    /// Bounded by the broker's Receive Maximum. Full: further reports stay in `queue`.
+    unacknowledged: Vec<(PacketId, Channel, String)>,
+    /// When sending resumes after a transient refusal, and how many reports at the front of `queue` were refused.
+    retry: Option<(Instant, usize)>,
     results: VecDeque<Outcome>,
 }
 
@@ -104,17 +109,25 @@ impl Reports {
         serde_json::from_str(&found?.data).ok()
     }
 
-    /// Counts the broker's acknowledgements.
+    /// Handles the broker's acknowledgements. The device has had its own, so a transient refusal is retried here.
     pub(super) fn deliver(&mut self, packet: &Packet<'_>, context: &mut Context<'_>) {
         if let Packet::Pubrec(ack) = packet
             && !ack.reason.is_error()
         {
             context.mqtt(&Packet::Pubrel(success(ack.packet_id)));
-        } else if matches!(
-            packet,
-            Packet::Puback(_) | Packet::Pubrec(_) | Packet::Pubcomp(_)
-        ) {
-            self.unacknowledged = self.unacknowledged.saturating_sub(1);
+        } else if let Packet::Puback(ack) | Packet::Pubrec(ack) | Packet::Pubcomp(ack) = packet
+            && let Some(at) = self
+                .unacknowledged
+                .iter()
+                .position(|it| it.0 == ack.packet_id)
+        {
+            let (_, channel, text) = self.unacknowledged.remove(at);
+            if is_transient(ack.reason) {
+                let later = context.now + REPORT_RETRY_INTERVAL;
+                let (_, refused) = self.retry.get_or_insert((later, 0));
+                self.queue.insert(*refused, (channel, text));
+                *refused += 1;
+            }
         }
     }
 
@@ -125,7 +138,8 @@ impl Reports {
         settings: &Lwm2m,
         context: &mut Context<'_>,
     ) {
-        while self.unacknowledged < upstream.window()
+        while self.retry.is_none()
+            && self.unacknowledged.len() < upstream.window()
             && let Some((channel, text)) = self.queue.pop_front()
         {
             let setting = match channel {
@@ -134,17 +148,23 @@ impl Reports {
                 Channel::Register => &settings.register,
                 Channel::Update => &settings.update,
             };
+            let id = (setting.qos != Qos::AtMostOnce).then(|| upstream.next_id());
             let is_sent = TopicRef::new(&setting.of(endpoint_name)).is_ok_and(|topic| {
                 let mut publish = Publish::new(topic, text.as_bytes());
                 publish.qos = setting.qos;
-                publish.packet_id = (setting.qos != Qos::AtMostOnce).then(|| upstream.next_id());
+                publish.packet_id = id;
                 upstream.publish(&publish, context)
             });
             self.dropped += usize::from(!is_sent);
-            self.unacknowledged += usize::from(is_sent && setting.qos != Qos::AtMostOnce);
+            if is_sent && let Some(id) = id {
+                self.unacknowledged.push((id, channel, text));
+            }
         }
         if self.queue.is_empty() {
             self.queue = VecDeque::new();
+        }
+        if self.unacknowledged.is_empty() {
+            self.unacknowledged = Vec::new();
         }
         for _ in 0..std::mem::take(&mut self.dropped) {
             context.count(Counter::MessagesDropped);
@@ -152,10 +172,12 @@ impl Reports {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        self.results.back().map(|one| one.ends_at)
+        let expiry = self.results.back().map(|one| one.ends_at);
+        expiry.into_iter().chain(self.retry.map(|(at, _)| at)).min()
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant) {
+        self.retry = self.retry.filter(|(at, _)| *at > now);
         self.results.retain(|one| one.ends_at > now);
         self.results.shrink_to_fit();
     }

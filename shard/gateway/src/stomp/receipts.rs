@@ -8,6 +8,7 @@ use wire_stomp::{Command, Frame, Version};
 
 use super::send_error;
 use crate::Context;
+use crate::upstream::is_transient;
 
 /// Frames whose answer is outstanding, unless the broker allows fewer. Full: the client is not read.
 const OUTSTANDING_MAX: u16 = 256;
@@ -73,7 +74,14 @@ impl Receipts {
     pub(super) fn answer(&mut self, id: PacketId, reason: ReasonCode) {
         if let Some(entry) = self.entries.iter_mut().find(|it| it.awaits == Some(id)) {
             entry.awaits = None;
-            entry.error = reason.is_error().then(|| format!("Refused: {reason:?}"));
+            let advice = if is_transient(reason) {
+                ", try again"
+            } else {
+                ""
+            };
+            entry.error = reason
+                .is_error()
+                .then(|| format!("Refused: {reason:?}{advice}"));
         }
     }
 

@@ -50,6 +50,7 @@ impl Chain {
             Authenticator::Checks(checks) => checks.authenticate(auth),
             Authenticator::Tokens(tokens) if auth.step.is_some() => tokens.without_token(),
             Authenticator::Backend(_)
+            | Authenticator::Disabled
             | Authenticator::Passwords(_)
             | Authenticator::Scram(_)
             | Authenticator::Tokens(_) => Outcome::Ignore,

@@ -19,6 +19,7 @@ impl Chain {
             }
             Authenticator::Backend(_)
             | Authenticator::Checks(_)
+            | Authenticator::Disabled
             | Authenticator::Scram(_)
             | Authenticator::Tokens(_) => None,
         })
@@ -30,6 +31,7 @@ impl Chain {
             Authenticator::Tokens(tokens) => tokens.jwks_endpoint(),
             Authenticator::Backend(_)
             | Authenticator::Checks(_)
+            | Authenticator::Disabled
             | Authenticator::Passwords(_)
             | Authenticator::Scram(_) => None,
         })
@@ -40,7 +42,9 @@ impl Chain {
     pub fn can_return_rules(&self) -> bool {
         self.0.iter().any(|link| match &link.authenticator {
             Authenticator::Backend(_) | Authenticator::Scram(_) | Authenticator::Tokens(_) => true,
-            Authenticator::Checks(_) | Authenticator::Passwords(..) => false,
+            Authenticator::Checks(_) | Authenticator::Disabled | Authenticator::Passwords(..) => {
+                false
+            }
         })
     }
 
@@ -51,6 +55,7 @@ impl Chain {
             Authenticator::Tokens(tokens) => tokens.in_username(),
             Authenticator::Backend(_)
             | Authenticator::Checks(_)
+            | Authenticator::Disabled
             | Authenticator::Passwords(_)
             | Authenticator::Scram(_) => false,
         })

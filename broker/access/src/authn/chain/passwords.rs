@@ -157,7 +157,7 @@ impl Chain {
         let refuse = |refusal| Step::Done(Err(refusal));
         let Some(answer) = scram::verify_final(exchange, &step.data) else {
             return refuse(if exchange.has_backend_failure {
-                Refusal::STALE
+                Refusal::UNAVAILABLE
             } else {
                 let unknown = "unknown user, or no password for this method";
                 progress.cause = Some(grant.map_or(unknown, |_| super::WRONG_PASSWORD).into());
@@ -261,6 +261,7 @@ impl Chain {
             }) => Some(users),
             Authenticator::Backend(_)
             | Authenticator::Checks(_)
+            | Authenticator::Disabled
             | Authenticator::Passwords(_)
             | Authenticator::Scram(_)
             | Authenticator::Tokens(_) => None,
@@ -292,6 +293,7 @@ impl Chain {
                 }
                 Authenticator::Backend(_)
                 | Authenticator::Checks(_)
+                | Authenticator::Disabled
                 | Authenticator::Scram(_)
                 | Authenticator::Tokens(_) => None,
             };

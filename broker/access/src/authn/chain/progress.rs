@@ -87,6 +87,18 @@ impl Progress {
     pub const fn has_backend_failure(&self) -> bool {
         self.has_backend_failure
     }
+
+    /// Whether a backend answered with a 4xx status.
+    #[must_use]
+    pub const fn has_client_error(&self) -> bool {
+        self.client_error.is_some()
+    }
+
+    /// Whether a backend failed or answered with a 4xx status, so that a refusal is not final.
+    #[must_use]
+    pub const fn is_inconclusive(&self) -> bool {
+        self.has_backend_failure || self.has_client_error()
+    }
 }
 
 impl Chain {

@@ -73,7 +73,7 @@ impl ScramServer {
                 },
                 is_from_backend: true,
             })),
-            Some(Answer::ClientError(_) | Answer::Ignore) => Ok(None),
+            Some(Answer::ClientError(404) | Answer::Ignore) => Ok(None),
             None if self.query.on_timeout == OnTimeout::Ignore => Ok(None),
             Some(_) | None => Err(Step::Done(Err(Refusal::UNAVAILABLE))),
         }

@@ -102,10 +102,11 @@ impl AuthJob {
                 superuser: outcome == HookOutcome::Superuser,
                 ..Grant::default()
             }),
-            HookOutcome::Deny | HookOutcome::Failed => Err(Refusal {
+            HookOutcome::Deny => Err(Refusal {
                 reason: ReasonCode::NotAuthorized,
-                is_password_guess: outcome == HookOutcome::Deny,
+                is_password_guess: true,
             }),
+            HookOutcome::Failed => Err(Refusal::without_guess(ReasonCode::ServerUnavailable)),
         })
     }
 }

@@ -86,6 +86,9 @@ fn explain(access: &AccessChain, denial: &Denial, request: Option<&AclRequest>) 
     let (principal, reason) = (&denial.principal, denial.reason);
     let why = match (denial.deny_reason, request) {
         (DenyReason::Access, None) => return admission_reason(access, principal, reason),
+        (DenyReason::Access, Some(_)) if reason == ReasonCode::ImplementationSpecificError => {
+            "it could not be checked: an ACL source or a hook has failed, or all ACL sources are disabled"
+        }
         (DenyReason::Access, Some(request)) => return deciding_rule(access, principal, request),
         (DenyReason::Listener, _) => listener_reason(reason),
         (DenyReason::Refusal(cause), _) => {
@@ -237,7 +240,13 @@ pub(crate) fn authentication_event(
     let cause = progress.and_then(Progress::cause);
     let why = if reason == ReasonCode::ServerBusy {
         "authentication timed out, or its queue was full".to_owned()
-    } else if reason == ReasonCode::ServerUnavailable {
+    } else if reason == ReasonCode::ServerUnavailable
+        && access.chain.is_disabled(&credentials.listener)
+    {
+        "all authenticators of its listener are disabled".to_owned()
+    } else if reason == ReasonCode::ServerUnavailable
+        && !progress.is_some_and(Progress::has_client_error)
+    {
         unavailable_reason(access, progress)
     } else if reason == ReasonCode::ConnectionRateExceeded && progress.is_some() {
         "too many failed logins (`authentication_settings.wrong_passwords`)".to_owned()

@@ -101,11 +101,12 @@ pub(crate) async fn until_joined(shared: &Shared, wait: Duration) {
 }
 
 /// Returns after `wait` without progress, because all nodes of a new cluster wait for each other. There is no time limit
-/// for the copy from a cluster that already serves.
+/// for reaching another seed, or for the copy from a cluster that already serves.
 async fn until_wait_is_over(cluster: &Cluster, gate: &JoinGate, wait: Duration) {
     let mut since = Instant::now();
     loop {
-        if cluster.awaits_member(gate) || gate.awaits_copy() {
+        if !cluster.may_found(!wait.is_zero()) || cluster.awaits_member(gate) || gate.awaits_copy()
+        {
             since = Instant::now();
         } else if since.max(gate.copied_at().unwrap_or(since)).elapsed() >= wait {
             return;

@@ -10,7 +10,7 @@ use wire_mqtt::{Connect, ReasonCode, Subscribe};
 use super::events::EventClient;
 use super::{Tap, describe};
 use crate::clients::rewrite::split_prefix;
-use crate::clients::{Clients, PendingPacket};
+use crate::clients::{Authorization, Clients, PendingPacket};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::rules::{RuleEffects, RuleOptions, RuleReport, RuleRunner};
 use crate::settings::RewriteAction;
@@ -199,27 +199,34 @@ impl Clients {
         text: &str,
         qos: Qos,
     ) -> Result<(), ReasonCode> {
-        if self.rules.hooks.subscribe && !self.ask_subscribe_hooks(key, text, qos) {
-            return Err(ReasonCode::NotAuthorized);
+        if self.rules.hooks.subscribe {
+            return self.ask_subscribe_hooks(key, text, qos);
         }
         Ok(())
     }
 
     #[cold]
-    fn ask_subscribe_hooks(&mut self, key: SessionKey, text: &str, qos: Qos) -> bool {
+    fn ask_subscribe_hooks(
+        &mut self,
+        key: SessionKey,
+        text: &str,
+        qos: Qos,
+    ) -> Result<(), ReasonCode> {
         let named = self.name(key, text, RewriteAction::Subscribe).into_owned();
-        let Some(session) = self.sessions.get(key) else {
-            return false;
-        };
+        let session = self.sessions.get(key).ok_or(ReasonCode::NotAuthorized)?;
         let view = EventClient::of_session(session, &self.connections);
         let filter = split_prefix(&named).1;
         let time = (self.store.clock(), self.now);
         self.rules.with_hooks(time, |hooks, caller| {
             let mut wanting = hooks.iter().filter(|hook| hook.interest().subscribe);
-            wanting.all(|hook| {
+            wanting.try_for_each(|hook| {
                 let is_allowed = hook.subscribe(caller.cx, &view.client(), (filter, qos));
                 caller.collect(&**hook);
-                is_allowed
+                match is_allowed {
+                    Some(true) => Ok(()),
+                    Some(false) => Err(ReasonCode::NotAuthorized),
+                    None => Err(Authorization::UNAVAILABLE),
+                }
             })
         })
     }

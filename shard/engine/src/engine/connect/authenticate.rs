@@ -79,6 +79,7 @@ impl AuthHandler<'_> {
             .authorize_will(key, connect, client, &granted, out)
         {
             Authorization::Deferred => None,
+            decided if decided.is_unavailable() => Some(Err(ReasonCode::ServerUnavailable)),
             decided if decided.allows_all() || self.clients.withhold_will(key) => {
                 if let Some(in_tenant) = in_tenant {
                     granted.set_own_id(client);

@@ -4,7 +4,6 @@ use wire_message::{Instant, MessageRef, Qos, TopicRef};
 use wire_mqtt::{AckKind, PacketId, Publish, ReasonCode};
 
 use super::rules::Ack;
-use crate::access::Permission;
 use crate::clients::{Authorization, Wait, limit};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
@@ -45,18 +44,10 @@ impl Engine {
         if *authorization == Authorization::Disconnect {
             return Some(self.disconnect(key, reason, now, out));
         }
-        if self.has_authorization_failed(key) {
+        if authorization.is_unavailable() {
             return Some(self.end_hooked(key, publish, reason, now, out));
         }
         Some(self.refuse_publish(key, publish, reason, out))
-    }
-
-    /// Whether the control plane could not decide about the connection's packet, because a hook has failed.
-    #[cold]
-    fn has_authorization_failed(&self, key: ConnectionKey) -> bool {
-        let pending = self.clients.pending(key);
-        let answer = pending.and_then(|it| it.authorized.as_ref());
-        answer.is_some_and(|it| it.verdicts.contains(&Permission::Undecided))
     }
 
     fn note_publish(&mut self, key: ConnectionKey, publish: &Publish<'_>, cause: Cause) {

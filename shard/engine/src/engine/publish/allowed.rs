@@ -4,7 +4,7 @@ use shard_rules::{HookMessage, Verdict};
 use wire_message::{Instant, MessageRef, Provenance, Qos, TopicName, TopicRef};
 use wire_mqtt::{Publish, ReasonCode};
 
-use crate::clients::{Author, Hooked, Wait, is_within_limits, split_prefix};
+use crate::clients::{Author, Authorization, Hooked, Wait, is_within_limits, split_prefix};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
 use crate::interface::{ControlOutput, Outputs};
@@ -123,7 +123,7 @@ impl Engine {
             Verdict::Pass => return Ok(None),
             Verdict::Change(change) => change,
             Verdict::Drop => return Err(ReasonCode::NoMatchingSubscribers),
-            Verdict::Refuse => return Err(ReasonCode::ImplementationSpecificError),
+            Verdict::Refuse => return Err(Authorization::UNAVAILABLE),
         };
         let is_delayed = self.is_delayed_topic(original);
         let prefix = if is_delayed {
@@ -141,8 +141,8 @@ impl Engine {
         }
     }
 
-    /// Answers a PUBLISH that a hook has dropped, or has failed on. A 3.x client would take an acknowledgement of the latter for
-    /// success, so it is disconnected instead.
+    /// Answers a PUBLISH that a hook has dropped, or that could not be checked. A 3.x client would take an acknowledgement of the
+    /// latter for success, so it is disconnected instead.
     #[cold]
     pub(super) fn end_hooked(
         &mut self,
