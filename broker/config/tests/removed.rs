@@ -81,3 +81,21 @@ fn a_removed_key_is_refused_in_the_file_the_environment_and_a_new_change() {
         assert!(error.to_string().contains(REMOVED), "{error}");
     }
 }
+
+#[test]
+fn a_stored_hook_server_that_refused_messages_still_does() {
+    let servers = "[{failed_action = ignore, refuse_publish_on_failure = true},
+        {failed_action = ignore, refuse_publish_on_failure = false}]";
+    let section = format!("{{servers = {servers}}}");
+    for (key, value) in [("exhook.servers", servers), ("exhook", &*section)] {
+        let loaded = load_changed(None, &stored(key, value, "ada"), []).unwrap();
+        let found = loaded.config.exhook.servers.0.iter();
+        assert_eq!(
+            found.map(|it| it.value.to_string()).collect::<Vec<_>>(),
+            [
+                r#"{"failed_action":"deny"}"#,
+                r#"{"failed_action":"ignore"}"#
+            ]
+        );
+    }
+}

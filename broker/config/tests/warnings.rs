@@ -68,15 +68,12 @@ fn a_change_is_undone_only_by_what_would_apply_without_it() {
 }
 
 #[test]
-fn durations_without_a_unit_and_hook_servers_that_fail_open_are_reported_once() {
+fn durations_without_a_unit_are_reported_once() {
     let text = "flapping_detect { ban_time = 3600, window_time = 1m, max_count = 9 }
         mqtt { retry_interval = 5000, session_expiry_interval = 0 }
         zones.z.mqtt.idle_timeout = 2000
         actions.http.a.resource_opts { request_ttl = 45, batch_size = 9 }
-        exhook.servers = [
-          { name = a }, { failed_action = deny }, { failed_action = ignore }, { enable = false }
-          { refuse_publish_on_failure = true }, { refuse_publish_on_failure = false }
-        ]";
+        exhook.servers = [{ name = a }, { request_timeout = 5 }]";
     let warnings = read("warnings", text).expect("valid").warnings;
     let named = warnings
         .iter()
@@ -86,8 +83,7 @@ fn durations_without_a_unit_and_hook_servers_that_fail_open_are_reported_once() 
         "mqtt.retry_interval",
         "zones.z.mqtt.idle_timeout",
         "actions.http.a.resource_opts.request_ttl",
-        "exhook.servers[0]",
-        "exhook.servers[1]",
+        "exhook.servers[1].request_timeout",
     ];
     assert_eq!(named.collect::<Vec<_>>(), expected);
     assert!(warnings[0].message.contains("3600 means 3s600ms"));

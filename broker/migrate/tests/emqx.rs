@@ -27,7 +27,6 @@ fn emqx_defaults_are_written_out() {
         "listeners": {"tcp": {"default": {"bind": "0.0.0.0:1883"}},
             "ws": {"default": {"bind": "0.0.0.0:8083", "trusted_proxies": ["127.0.0.0/8", "::1"]}}},
         "authentication_settings.allow_anonymous": true,
-        "authorization.no_match": "allow",
         "authorization.filter_subscriptions": "exceptions",
     }));
     assert!(result.text.contains("deny all subscribe $SYS/#,eq #"));
@@ -237,9 +236,38 @@ fn a_listener_on_the_usual_port_replaces_the_implied_one() {
 }
 
 #[test]
-fn no_match_denies_without_any_source() {
-    let result = emqx("authorization { no_match = deny, sources = [] }");
-    result.assert_has(&json!({"authorization.sources": [{"type": "file", "rules": "deny all"}]}));
+fn a_written_no_match_is_kept_and_a_missing_one_denies() {
+    for (written, expected) in [
+        ("no_match = deny, sources = []", "deny"),
+        (
+            "no_match = allow, sources = [{type = built_in_database}]",
+            "allow",
+        ),
+        ("sources = [{type = built_in_database}]", "deny"),
+        (
+            "sources = [{type = built_in_database, enable = false}]",
+            "deny",
+        ),
+    ] {
+        let result = emqx(&format!("authorization {{ {written} }}"));
+        result.assert_has(&json!({"authorization.no_match": expected}));
+        let has_note = result.notes.contains("note: authorization.no_match:");
+        assert_eq!(has_note, !written.contains("no_match"), "{written}");
+    }
+    let open = emqx("authorization.sources = []");
+    assert!(!open.text.contains("no_match"));
+}
+
+#[test]
+fn checks_that_emqx_skips_have_a_note() {
+    let result = emqx(
+        r#"exhook.servers = [{name = a, url = "http://h:1"}]
+        authentication = [{mechanism = jwt, secret = "a secret of thirty-two bytes...."}]"#,
+    );
+    result.assert_notes(&[
+        "differs: exhook.servers[0]: with `failed_action = deny`",
+        "note: authentication[0]: a token that has the claim `aud`",
+    ]);
 }
 
 #[test]
@@ -551,12 +579,13 @@ proptest! {
 fn caches_and_backend_failures_are_explained() {
     let result = emqx(
         "authorization.cache { max_size = 32000, ttl = 5m }
+         authentication = [{mechanism = password_based, backend = http, method = post, url = \"http://h/\"}]
          authentication_settings { ignore_backend_failures = true, node_cache.enable = true }",
     );
     result.assert_has(&json!({"authorization.cache": {"max_size": 8192, "ttl": "5m"}}));
+    assert!(result.text.contains("no_answer"), "{}", result.text);
     result.assert_notes(&[
         "differs: authorization.cache.max_size:",
-        "dropped: authentication_settings.ignore_backend_failures: clients are refused",
         "dropped: authentication_settings.node_cache: every login",
     ]);
 }

@@ -226,7 +226,6 @@ fn the_summary_says_where_skein_allows_less() {
     .unwrap();
     result.assert_notes(&[
         "differs: authentication[0]: if it is down",
-        "differs: authorization.sources[0]: if it is down",
         "differs: listeners.tcp.default.mountpoint:",
         "differs: listeners.ws.default.authentication:",
         "note: authorization.no_match:",
@@ -242,6 +241,9 @@ fn the_summary_says_where_skein_allows_less() {
         "authentication = [{{{SERVICE}}}], authorization {{ no_match = deny, sources = [{ACL_SERVICE}] }}"
     );
     assert!(!emqx(&closed).unwrap().notes.contains("if it is down"));
+    let open = emqx(&closed.replace("no_match = deny", "no_match = allow"));
+    open.unwrap()
+        .assert_notes(&["differs: authorization.sources[0]: if it is down"]);
 }
 
 #[test]

@@ -3,14 +3,13 @@
 use std::path::Path;
 
 use broker_access::Anonymous;
-use broker_config::value::Permission;
 use broker_config::{Config, Finding, Listener, Override};
 use broker_control::Node;
 use shard_runtime::BoundListener;
 use shard_uring::OpenFiles;
 use tracing::{info, warn};
 
-use crate::access::anonymous;
+use crate::access::{anonymous, has_acl};
 use crate::cores::Assignment;
 
 /// Logs the version, the configuration file and the CPU assignment.
@@ -140,17 +139,12 @@ pub(crate) fn listener(name: &str, bound: &[BoundListener], config: &Config) {
 
 /// Warns about a network listener that has no authentication.
 fn warn_if_unauthenticated(name: &str, listener: &Listener, config: &Config) {
-    let is_restricted = match config.authorization.no_match {
-        Permission::Allow => config.authorization.sources.iter().any(|it| it.enable),
-        Permission::Auto => !config.authorization.sources.is_empty(),
-        Permission::Deny => true,
-    };
     let is_authenticated = !config.authentication.is_empty();
     if listener.config.enable_authn && config.listeners_with_own_chain().any(|it| it == name) {
         return;
     }
     if !listener.config.enable_authn || anonymous(config) == Anonymous::Anywhere {
-        let may = if is_restricted {
+        let may = if has_acl(config) {
             "whatever the ACL allows to all clients"
         } else {
             "publish and subscribe to everything"

@@ -521,3 +521,20 @@ fn block_wise_commands_run_once_and_in_order_under_loss_duplication_and_reorderi
         assert_eq!(world.server.published, [], "seed {seed}");
     }
 }
+
+#[test]
+fn reports_that_cannot_be_authorized_are_published_later_and_in_order() {
+    let mut world = device();
+    world.server.is_unavailable = true;
+    for kind in ["first", "second"] {
+        command(&mut world, kind, &json!({"path": "/3/0"}));
+    }
+    world.wait(2500);
+    assert!(world.server.published.is_empty());
+    world.server.is_unavailable = false;
+    world.wait(1000);
+    for kind in ["first", "second"] {
+        assert_eq!(report(&mut world, "resp")["msgType"], kind);
+    }
+    assert!(world.server.published.is_empty());
+}

@@ -44,6 +44,8 @@ pub(crate) struct Server {
     pub(crate) inflight: BTreeSet<PacketId>,
     /// Deliveries that were acknowledged with an error.
     pub(crate) refused: usize,
+    /// Whether publishes cannot be authorized.
+    pub(crate) is_unavailable: bool,
     will: Option<Published>,
     window: usize,
     last_id: u16,
@@ -92,7 +94,11 @@ impl Server {
 
     fn publish(&mut self, publish: &Publish<'_>) {
         let topic = publish.topic.unwrap().as_str();
-        let reason = verdict(topic);
+        let reason = if self.is_unavailable {
+            ReasonCode::ImplementationSpecificError
+        } else {
+            verdict(topic)
+        };
         let is_new = publish.qos != Qos::ExactlyOnce
             || reason.is_error()
             || self.received.insert(publish.packet_id.unwrap());

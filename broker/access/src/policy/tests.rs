@@ -479,6 +479,12 @@ fn backends_and_rules_are_evaluated_in_order() {
         (OnTimeout::Deny, "behind", Some(Answer::Ignore), allow),
         (OnTimeout::Deny, "behind", Some(Answer::Deny), deny),
         (OnTimeout::Deny, "behind", None, deny),
+        (
+            OnTimeout::Ignore,
+            "behind",
+            Some(Answer::ClientError(404)),
+            deny,
+        ),
         (OnTimeout::Ignore, "behind", None, allow),
         (OnTimeout::Ignore, "x", None, deny),
     ] {

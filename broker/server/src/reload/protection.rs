@@ -31,7 +31,7 @@ pub(super) fn ended(before: &Config, after: &Config) -> Vec<String> {
             ));
         }
     }
-    if !before.authorization.sources.is_empty() && after.authorization.sources.is_empty() {
+    if access::has_acl(before) && !access::has_acl(after) {
         ended.push(
             "the ACL ends: no source is left, so every client may use every topic".to_owned(),
         );

@@ -126,6 +126,27 @@ fn with_backend(on_timeout: OnTimeout) -> Chain {
 }
 
 #[test]
+fn a_listener_with_only_disabled_authenticators_does_not_fall_back_to_others() {
+    let disabled = |listeners| Link {
+        listeners,
+        ..Link::from(Authenticator::Disabled)
+    };
+    let alice = auth(Some("alice"), Some("a"));
+    for (listeners, expected) in [
+        (Vec::new(), Ok(())),
+        (vec![alice.listener.into()], Err(Refusal::UNAVAILABLE)),
+    ] {
+        let mut chain = with_backend(OnTimeout::Deny);
+        chain.0[0] = disabled(listeners);
+        let step = chain.advance(&alice, &mut Progress::default(), &AuthContext::at(T0));
+        let Step::Done(verdict) = step else {
+            panic!("expected a final result");
+        };
+        assert_eq!(verdict.map(drop), expected);
+    }
+}
+
+#[test]
 fn a_backend_decides_or_leaves_it_to_others() {
     let allow = |expires_at| {
         Some(Answer::Allow(Grant {
@@ -134,9 +155,9 @@ fn a_backend_decides_or_leaves_it_to_others() {
         }))
     };
     let (deny, ignore) = (OnTimeout::Deny, OnTimeout::Ignore);
-    let not_a_guess = Refusal {
-        is_password_guess: false,
-        ..Refusal::UNKNOWN
+    let inconclusive_guess = Refusal {
+        is_password_guess: true,
+        ..Refusal::UNAVAILABLE
     };
     for (on_timeout, answer, password, expected) in [
         (deny, allow(None), "x", Ok(true)),
@@ -147,7 +168,14 @@ fn a_backend_decides_or_leaves_it_to_others() {
         (deny, Some(Answer::Ignore), "x", Err(Refusal::UNKNOWN)),
         (deny, None, "a", Err(Refusal::UNAVAILABLE)),
         (ignore, None, "a", Ok(true)),
-        (ignore, None, "x", Err(Refusal::UNKNOWN)),
+        (ignore, None, "x", Err(inconclusive_guess)),
+        (deny, Some(Answer::ClientError(404)), "a", Ok(true)),
+        (
+            deny,
+            Some(Answer::ClientError(404)),
+            "x",
+            Err(inconclusive_guess),
+        ),
     ] {
         let chain = with_backend(on_timeout);
         let (auth, mut progress) = (auth(Some("alice"), Some(password)), Progress::default());
@@ -169,7 +197,7 @@ fn a_backend_decides_or_leaves_it_to_others() {
     chain.advance(&bob, &mut progress, &AuthContext::at(T0));
     progress.set_answer(None);
     let step = chain.advance(&bob, &mut progress, &AuthContext::at(T0));
-    assert!(matches!(step, Step::Done(Err(refusal)) if refusal == not_a_guess));
+    assert!(matches!(step, Step::Done(Err(refusal)) if refusal == Refusal::UNAVAILABLE));
 }
 
 #[test]

@@ -182,7 +182,7 @@ fn a_backend_failure_does_not_count_as_a_guess() {
         (("bob", &b"b"[..]), Ok(())),
         (("bob", b"x"), Err(Refusal::UNKNOWN)),
         // The password may have been correct.
-        (("alice", b"a"), Err(Refusal::STALE)),
+        (("alice", b"a"), Err(Refusal::UNAVAILABLE)),
     ] {
         let (_, verdict) = connect(&chain, credentials, None, 0).expect("a challenge");
         assert_eq!(verdict.map(drop), expected, "{credentials:?}");

@@ -22,6 +22,23 @@ fn refusal(settings: TokenSettings, claims: &Value) -> Option<String> {
 }
 
 #[test]
+fn a_token_with_an_audience_is_refused_if_none_is_expected() {
+    let unexpected = Some("the token names an audience (`aud`), and `verify_claims` expects none");
+    for (claims, expected) in [
+        (json!({}), None),
+        (json!({"aud": null}), None),
+        (json!({"aud": "payroll"}), unexpected),
+        (json!({"aud": ["payroll"]}), unexpected),
+    ] {
+        assert_eq!(
+            refusal(settings(), &claims).as_deref(),
+            expected,
+            "{claims}"
+        );
+    }
+}
+
+#[test]
 fn the_audience_may_be_a_list() {
     let mismatch = Some("the token's claim `aud` does not match `verify_claims`");
     for (audience, expected) in [
