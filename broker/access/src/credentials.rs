@@ -19,4 +19,5 @@ pub(crate) use self::scram::{ITERATIONS_MAX, Verifier};
 pub use self::scram::{ScramHash, ScramSettings, scram_password};
 pub use self::token_key::{Algorithm, KeyError, TokenKey};
 pub use self::user_import::{ImportedUser, Secret, UserImport};
-pub use self::users::{User, UserKey, UserProblem, Users, UsersError, is_valid_username};
+pub use self::users::{User, UserProblem, Users, UsersError, is_valid_username};
+pub use shard_engine::UserKey;

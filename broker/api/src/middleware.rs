@@ -303,6 +303,7 @@ async fn run_audited(
     let (key, status) = (&caller.name, response.status());
     if status.is_success() && declared.changes_database && !target.contains("dry_run=true") {
         auth.broker.hold_restore().await;
+        auth.broker.until_users_revoked().await;
     }
     info!(code = "api_change", key, %method, path, status = status.as_u16(), "Change requested through the API");
     let result = if status.is_success() || status.is_informational() {

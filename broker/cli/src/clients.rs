@@ -1,6 +1,6 @@
 //! `skein clients` and `skein subscriptions`.
 
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Write};
 
 use serde_json::Value;
 
@@ -23,11 +23,16 @@ pub fn clients(
     errors: &mut dyn Write,
 ) -> io::Result<Outcome> {
     let done = match command {
-        ClientsCommand::Kick { client, broker } => {
-            let path = format!("/api/v5/clients/{}", encoded(client));
+        ClientsCommand::Disconnect { client, broker } => {
+            let path = format!("/api/v5/clients/{}/disconnect", encoded(client));
             let broker = Broker::of(broker, environment);
-            broker.and_then(|broker| broker.request("DELETE", &path, "").map(drop))
+            broker.and_then(|broker| broker.request("POST", &path, "").map(drop))
         }
+        ClientsCommand::Kick {
+            client,
+            yes,
+            broker,
+        } => Broker::of(broker, environment).and_then(|it| kick(&it, client, *yes, errors)),
         ClientsCommand::List { .. } => list(command, environment, out),
         ClientsCommand::Show { client, broker } => {
             let path = format!("/api/v5/clients/{}", encoded(client));
@@ -37,6 +42,28 @@ pub fn clients(
         }
     };
     outcome(done, errors)
+}
+
+/// Ends a session. On a terminal, it asks first if that discards messages.
+fn kick(broker: &Broker, client: &str, yes: bool, errors: &mut dyn Write) -> Result<(), CliError> {
+    let path = format!("/api/v5/clients/{}", encoded(client));
+    if !yes && io::stdin().is_terminal() && io::stderr().is_terminal() {
+        let session = broker.read(&path)?;
+        let count = |name: &str| session[name].as_u64().unwrap_or_default();
+        let messages = count("mqueue_len") + count("inflight_cnt");
+        if messages > 0 {
+            let question = "End the session and discard them? [y/N] ";
+            write!(errors, "Queued messages: {messages}. {question}")?;
+            errors.flush()?;
+            let mut answer = String::new();
+            io::stdin().read_line(&mut answer)?;
+            if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+                let why = "nothing has changed; `skein clients disconnect` keeps the session";
+                return Err(CliError::Refused(why.to_owned()));
+            }
+        }
+    }
+    broker.request("DELETE", &path, "").map(drop)
 }
 
 fn list(

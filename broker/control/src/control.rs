@@ -30,7 +30,7 @@ use crate::shards::{LiveAccess, Mailboxes, Node, dispatcher, memory_limit};
 use crate::sync::{locked, write_locked};
 use crate::tasks::discard_log::DiscardLog;
 use crate::tasks::presence::PresenceRecorder;
-use crate::tasks::{group_gaps, publisher, queue_alarms, sampler, warnings};
+use crate::tasks::{group_gaps, publisher, queue_alarms, revoker, sampler, warnings};
 
 /// The pause between two checks for a disk failure.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -171,6 +171,7 @@ impl Control {
         shared.archives.schedule.watch(shared.store.as_ref());
         warnings::start(&shared);
         queue_alarms::start(&shared);
+        revoker::start(&shared);
         group_gaps::start(&shared, data_dir.as_deref());
         let broker = BrokerHandle::new(Arc::clone(&shared));
         let router = LazyRouter::new(Box::new(|| http::router(broker, settings.guard)));

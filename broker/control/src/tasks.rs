@@ -5,5 +5,6 @@ pub(crate) mod group_gaps;
 pub(crate) mod presence;
 pub(crate) mod publisher;
 pub(crate) mod queue_alarms;
+pub(crate) mod revoker;
 pub(crate) mod sampler;
 pub(crate) mod warnings;

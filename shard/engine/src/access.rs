@@ -6,6 +6,7 @@ mod builtin;
 mod cache;
 mod policy;
 mod reason;
+mod revoked_users;
 mod stored_rules;
 mod tls_suite;
 mod transport_info;
@@ -19,6 +20,7 @@ pub use self::policy::{
     Principal,
 };
 pub(crate) use self::reason::{DecisionCounts, DecisionReason};
+pub use self::revoked_users::{RevokedUsers, UserKey};
 pub(crate) use self::stored_rules::set_stored_rules;
 pub use self::stored_rules::{LoadedRules, RuleChanges, StoredRules};
 pub use self::tls_suite::TlsSuite;

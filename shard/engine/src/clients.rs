@@ -48,7 +48,7 @@ use std::sync::Arc;
 use shard_table::{Slab, Wheel};
 use shard_topics::{SessionIndex, Subscriber};
 
-use wire_message::{Instant, Seed, ShardId};
+use wire_message::{Instant, PublisherId, Seed, ShardId};
 use wire_mqtt::{
     AckKind, Connack, ConnackProperties, Disconnect, PLAIN_ACK_BYTES, Packet, PacketId, ReasonCode,
     Version, encode_ack,
@@ -67,7 +67,7 @@ use self::session_ids::SessionIds;
 
 use self::tap::Tap;
 use self::tenants::TenantSessions;
-use crate::access::Authorizer;
+use crate::access::{Authorizer, RevokedUsers};
 use crate::admission::Admission;
 use crate::interface::{Evacuation, Outputs};
 use crate::key::{ConnectionKey, OfConnection, OfSession, SessionKey};
@@ -106,6 +106,7 @@ pub(crate) struct Clients {
     pub(crate) listeners: Listeners,
     admission: Admission,
     pub(crate) authorizer: Authorizer,
+    pub(crate) revoked_users: Arc<RevokedUsers>,
     pub(crate) filtered: FilteredSessions,
     pub(crate) store: Persistence,
     pub(crate) streams: Box<Streams>,
@@ -150,6 +151,7 @@ impl Clients {
         Self {
             admission: Admission::new(settings.overload, seed),
             authorizer: Authorizer::new(Arc::clone(&settings.access), seed),
+            revoked_users: Arc::default(),
             filtered: FilteredSessions::default(),
             store: Persistence::new(info, &settings),
             cluster: ClusterSessions::default(),
@@ -205,6 +207,11 @@ impl Clients {
     /// The hash that identifies a client across nodes and in the session table.
     pub(crate) fn hash_of(&self, client: &str) -> u64 {
         self.settings.placement().hash(client, self.seed)
+    }
+
+    /// Identifies a client in the messages that it publishes.
+    pub(crate) fn publisher_id(&self, client: &str) -> PublisherId {
+        PublisherId(self.hash_of(client) | 1)
     }
 
     /// Inserts a session. Its client ID must not have one yet.

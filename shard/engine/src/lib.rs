@@ -28,7 +28,7 @@ mod streams;
 pub use access::{
     Access, AclAction, AclRequest, AclRules, AuthDecision, Certificate, ClientAttributes, Closed,
     CredentialKind, ExternalAccess, Grant, LoadedRules, Open, PeerProcess, Permission, Principal,
-    RuleChanges, StoredRules, TlsSuite, TransportInfo,
+    RevokedUsers, RuleChanges, StoredRules, TlsSuite, TransportInfo, UserKey,
 };
 pub use admission::{
     ConnectionLimiter, DeliveryRates, FlappingSettings, OverloadSettings, QueuePool, Refused,

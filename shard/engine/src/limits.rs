@@ -196,6 +196,12 @@ pub const ADMIN_WORK_MAX: usize = 4096;
 /// Rows in the reply to one admin query. Full: as above.
 pub const ADMIN_ROWS_MAX: usize = 256;
 
+/// Revocations of users that a shard remembers. Full: a login that began before the oldest is refused, and can be repeated.
+pub const REVOCATIONS_MAX: usize = 1024;
+
+/// User names in those revocations. Full: the oldest revocations are forgotten, but never the newest.
+pub const REVOKED_NAMES_MAX: usize = 1 << 16;
+
 /// Retained topics that one admin query counts. Full: as above.
 pub const ADMIN_BRANCH_ENTRIES_MAX: usize = 1 << 16;
 

@@ -42,6 +42,7 @@ mod rates;
 mod real_clients;
 mod resume_acl;
 mod retained_replay;
+mod revoked_users;
 mod rule_chains;
 mod rules;
 mod sessions;

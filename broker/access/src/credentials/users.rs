@@ -9,16 +9,6 @@ use super::password::{HashError, Password};
 use super::scram::{ScramHash, Verifier};
 use crate::csv::{quoted, unquoted};
 
-/// The field that users are looked up by.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum UserKey {
-    /// The client id.
-    ClientId,
-    /// The user name.
-    #[default]
-    Username,
-}
-
 /// One user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {

@@ -393,6 +393,23 @@ pub(crate) fn no_client() -> Problem {
     Problem::new(ErrorCode::ClientidNotFound, message)
 }
 
+declare!(disconnect_client: access = Administrator, scope = Connections, cluster = Owner);
+/// Disconnect a client and keep its session
+///
+/// The client gets 0x98, Administrative action, and may reconnect. As after a lost connection, its will is published, and its session
+/// stays with its queued messages until it expires.
+#[utoipa::path(post, path = "/clients/{clientid}/disconnect", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 204, description = "The client is not connected")))]
+pub(crate) async fn disconnect_client(
+    broker: BrokerHandle,
+    PathParams(client): PathParams,
+) -> Result<StatusCode, Problem> {
+    let command = || AdminQuery::Disconnect(client.as_str().into());
+    let is_found = apply_on_owner(&broker, command).await?;
+    is_found
+        .then_some(StatusCode::NO_CONTENT)
+        .ok_or_else(no_client)
+}
+
 declare!(kick_client: access = Administrator, scope = Connections, cluster = Owner);
 /// Disconnect a client and end its session
 ///

@@ -103,9 +103,12 @@ pub struct RemoveArguments {
     /// All enrolled devices of this tenant; if tenants are isolated, all its sessions, users and retained messages
     #[arg(long)]
     pub tenant: Option<String>,
-    /// Also delete the retained messages that match this filter, in which `${clientid}` stands for each device's ID
+    /// Also delete the retained messages that match this filter, which must contain `${clientid}` for each device's ID
     #[arg(long, value_name = "FILTER")]
     pub retained: Option<String>,
+    /// Also ban the IDs that the broker does not know. Without this, they are skipped, and the command exits with 1
+    #[arg(long, conflicts_with_all = ["prefix", "tenant"])]
+    pub ban_unknown: bool,
     /// Remove them. Without this, the command only shows what it would remove, and exits with 1
     #[arg(long)]
     pub yes: bool,

@@ -82,10 +82,21 @@ pub struct EvacuationArguments {
 /// Subcommands of `skein clients`.
 #[derive(Debug, Subcommand)]
 pub enum ClientsCommand {
+    /// Disconnect a client, and keep its session with its queued messages
+    Disconnect {
+        /// Client ID
+        client: String,
+        /// The target broker.
+        #[command(flatten)]
+        broker: BrokerArguments,
+    },
     /// Disconnect a client and end its session; its queued messages are lost
     Kick {
         /// Client ID
         client: String,
+        /// On a terminal, do not ask before discarding queued messages
+        #[arg(long)]
+        yes: bool,
         /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,

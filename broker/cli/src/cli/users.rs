@@ -24,11 +24,11 @@ pub enum UsersCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Delete a user of a running broker
+    /// Delete a user of a running broker, and disconnect its clients
     Delete {
         /// User name
         name: String,
-        /// Also disconnect its clients and end their sessions; otherwise they stay connected
+        /// Also end the sessions of those clients; their queued messages are lost
         #[arg(long)]
         disconnect: bool,
         /// The target broker.

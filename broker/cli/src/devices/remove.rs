@@ -14,12 +14,13 @@ use crate::users::generate::names;
 const BATCH: usize = 1000;
 
 /// The counts of a response, with their labels.
-const COUNTS: [(&str, &str); 7] = [
+const COUNTS: [(&str, &str); 8] = [
     ("devices", "Devices:"),
     ("credentials", "Credentials:"),
     ("sessions", "Sessions:"),
     ("connected", "  connected:"),
     ("queued_messages", "Queued messages:"),
+    ("delayed_messages", "Delayed messages:"),
     ("acl_rules", "ACL rules:"),
     ("retained_messages", "Retained messages:"),
 ];
@@ -32,9 +33,10 @@ pub(super) fn remove(
     errors: &mut dyn Write,
 ) -> Result<(), CliError> {
     let path = format!("{PATH}/remove/bulk?dry_run={}", !arguments.yes);
-    let mut total = Value::Null;
+    let (mut total, mut unknown) = (Value::Null, Vec::<Value>::new());
     for request in requests(arguments, errors)? {
         let report = parse_response(&broker.request("POST", &path, &request.to_string())?)?;
+        unknown.extend(report["unknown"].as_array().into_iter().flatten().cloned());
         if total.is_null() {
             total = report;
         } else {
@@ -43,6 +45,8 @@ pub(super) fn remove(
             }
         }
     }
+    let has_skipped = !unknown.is_empty() && !arguments.ban_unknown;
+    total["unknown"] = unknown.into();
     if arguments.broker.json {
         writeln!(out, "{total}")?;
     } else {
@@ -56,17 +60,16 @@ pub(super) fn remove(
         let why = "nothing has changed; add --yes to remove this and ban the IDs";
         return Err(CliError::Refused(why.to_owned()));
     }
-    if arguments.broker.json {
-        return Ok(());
+    if !arguments.broker.json {
+        if !is_empty {
+            writeln!(out, "Removed. The IDs are banned.")?;
+        } else if arguments.tenant.is_some() {
+            writeln!(out, "With tenants.isolate, the tenant is banned.")?;
+        }
     }
-    if !is_empty {
-        return Ok(writeln!(out, "Removed. The IDs are banned.")?);
-    }
-    if count(&total, "retained_messages") > 0 {
-        writeln!(out, "The retained messages are deleted.")?;
-    }
-    if arguments.tenant.is_some() {
-        writeln!(out, "With tenants.isolate, the tenant is banned.")?;
+    if has_skipped {
+        let why = "the unknown IDs were skipped; correct them, or add --ban-unknown";
+        return Err(CliError::Refused(why.to_owned()));
     }
     Ok(())
 }
@@ -82,13 +85,12 @@ fn requests(arguments: &RemoveArguments, errors: &mut dyn Write) -> Result<Vec<V
             json!({"prefix": prefix, "tenant": tenant, "retained": retained}),
         ]);
     }
-    // A filter without placeholders is applied once, when all devices are disconnected.
-    let last = (ids.len() - 1) / BATCH;
-    let requests = ids.chunks(BATCH).enumerate().map(|(index, batch)| {
-        let retained = retained
-            .as_ref()
-            .filter(|it| index == last || it.contains("${"));
-        json!({"ids": batch, "retained": retained})
+    let requests = ids.chunks(BATCH).map(|batch| {
+        let mut request = json!({"ids": batch, "retained": retained});
+        if arguments.ban_unknown {
+            request["ban_unknown"] = true.into();
+        }
+        request
     });
     Ok(requests.collect())
 }
@@ -109,6 +111,10 @@ fn print(report: &Value, out: &mut dyn Write) -> io::Result<()> {
             write!(out, " ({})", names.join(", "))?;
         }
         writeln!(out)?;
+    }
+    let unknown = report["unknown"].as_array().into_iter().flatten();
+    for id in unknown.filter_map(Value::as_str) {
+        writeln!(out, "{:<19} {}", "Unknown ID:", one_line(id))?;
     }
     Ok(())
 }

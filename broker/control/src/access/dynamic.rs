@@ -7,6 +7,7 @@ mod golden_tests;
 mod join_gate;
 mod legacy;
 mod lww_map;
+mod revocations;
 mod rules;
 mod users;
 

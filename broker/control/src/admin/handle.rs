@@ -336,6 +336,11 @@ impl BrokerHandle {
         Arc::clone(&self.0.access.dynamic.users)
     }
 
+    /// Waits until this node has disconnected the clients of the users that were deleted or demoted, unless a shard hangs.
+    pub async fn until_users_revoked(&self) {
+        self.0.access.until_users_revoked().await;
+    }
+
     /// The fields by which authenticators look up the built-in users.
     pub async fn user_keys(&self) -> Vec<UserKey> {
         let access = self.0.access.chain().await;

@@ -1,5 +1,6 @@
 //! The access chain in force, and its distribution to the shards.
 
+use core::time::Duration;
 use std::io;
 use std::sync::{Arc, RwLock};
 
@@ -13,6 +14,9 @@ use super::dispatcher::DispatcherHandle;
 use crate::access::{AccessChain, AccessHooks, DynamicAccess, Providers, RemoteChanges};
 use crate::clock::wall_time;
 use crate::sync::{read_locked, write_locked};
+
+/// How long a change waits for the clients of revoked users to be disconnected. That goes on afterwards.
+const REVOCATION_WAIT: Duration = Duration::from_secs(5);
 
 /// Combines the configured access chain with the dynamic users, bans and rules.
 pub(crate) struct LiveAccess {
@@ -51,8 +55,21 @@ impl LiveAccess {
         *write_locked(&self.backends) = Arc::clone(&chain.backends);
         let mut active = self.active.lock().await;
         chain.hooks = active.chain.hooks.take();
+        let (old, new) = (Arc::clone(&active.chain.chain), Arc::clone(&chain.chain));
         *active = ActiveChain { before, chain };
         self.install(&active).await;
+        drop(active);
+        let users = Arc::clone(&self.dynamic.users);
+        let revoke = move || users.revocations.add(old.users_revoked_by(&new));
+        // Fails only during shutdown.
+        _ = tokio::task::spawn_blocking(revoke).await;
+        self.until_users_revoked().await;
+    }
+
+    /// Waits until the clients of the users that were revoked so far are disconnected, unless a shard hangs.
+    pub(crate) async fn until_users_revoked(&self) {
+        let applied = self.dynamic.users.revocations.until_applied();
+        _ = tokio::time::timeout(REVOCATION_WAIT, applied).await;
     }
 
     /// Adds the dynamic rules, hooks, bans and join gate to the configured policy, and installs it on the shards.

@@ -12,6 +12,7 @@ use wire_message::{ClientId, Qos};
 use wire_mqtt::{Connect, ReasonCode};
 
 use super::attributes::ClientAttributes;
+use super::revoked_users::UserKey;
 use super::stored_rules::{RuleChanges, StoredRules};
 use super::transport_info::Certificate;
 use crate::admission::TenantPermit;
@@ -227,6 +228,8 @@ pub struct Grant {
     pub client_id: Option<Box<str>>,
     /// Whether the client bypasses the ACL.
     pub superuser: bool,
+    /// The field that names its user, if that is in the built-in database or a user file, and so can be revoked.
+    pub user_key: Option<UserKey>,
     /// Per-client ACL rules, evaluated before all others.
     pub rules: Option<Arc<dyn AclRules>>,
     /// The rules of its client ID and user name in the built-in database. Set by the shard.
@@ -279,7 +282,11 @@ impl Grant {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Granted {
     pub(crate) is_user: bool,
-    /// The full grant, if it holds more than `is_user`.
+    /// See [`Grant::user_key`].
+    pub(crate) user_key: Option<UserKey>,
+    /// The version of the [`super::RevokedUsers`] when authentication began.
+    pub(crate) revocations: u32,
+    /// The full grant, if it holds more than these fields.
     pub(crate) full: Option<Arc<Grant>>,
 }
 
@@ -291,8 +298,8 @@ impl Granted {
             ..Grant::default()
         };
         Self {
-            is_user: false,
             full: certificate.map(|certificate| Arc::new(grant(certificate))),
+            ..Self::default()
         }
     }
 
@@ -350,6 +357,8 @@ impl From<Grant> for Granted {
             || grant.tenant.is_some();
         Self {
             is_user: grant.is_user,
+            user_key: grant.user_key,
+            revocations: 0,
             full: has_more.then(|| Arc::new(grant)),
         }
     }

@@ -76,6 +76,21 @@ impl Clients {
         presented.or_else(|| session?.grant()?.certificate.clone())
     }
 
+    /// Whether a connecting client's user may have been revoked since its authentication began.
+    #[inline]
+    pub(crate) fn is_login_revoked(
+        &self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        client: &ClientId,
+        granted: &Granted,
+    ) -> bool {
+        granted.user_key.is_some()
+            && self
+                .connecting_principal(key, &granted.apply(connect), client, granted)
+                .is_some_and(|principal| self.revoked_users.has_overtaken(granted, &principal))
+    }
+
     /// The ACL principal of a connecting client, or `None` if the connection is closed.
     pub(crate) fn connecting_principal<'a>(
         &'a self,

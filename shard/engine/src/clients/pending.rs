@@ -63,6 +63,8 @@ pub(crate) struct PendingPacket {
     pub(super) named: Option<ClientId>,
     /// The result of authentication.
     pub(crate) authenticated: Option<Result<Granted, ReasonCode>>,
+    /// See [`Granted::revocations`].
+    pub(crate) revocations: u32,
     /// The client's stored ACL rules.
     pub(crate) loaded_rules: Option<Box<Result<LoadedRules, ReasonCode>>>,
     /// Why authentication has failed, for `skein why`.

@@ -77,7 +77,8 @@ pub(crate) struct Identity {
 
 impl Identity {
     fn is_empty(&self) -> bool {
-        self.username.is_none() && self.mount.is_empty() && self.grant.full.is_none()
+        let has_grant = self.grant.full.is_some() || self.grant.user_key.is_some();
+        self.username.is_none() && self.mount.is_empty() && !has_grant
     }
 }
 
@@ -117,6 +118,11 @@ impl Session {
     /// The result of authentication.
     pub(crate) fn grant(&self) -> Option<&Grant> {
         self.shared_grant().map(|grant| &**grant)
+    }
+
+    /// The result of authentication in its compact form.
+    pub(crate) fn granted(&self) -> Option<&Granted> {
+        Some(&self.extras.as_ref()?.identity.grant)
     }
 
     /// The grant as a shared reference.

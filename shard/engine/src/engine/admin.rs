@@ -2,6 +2,7 @@
 
 mod copies;
 mod query;
+mod revoke;
 mod trace;
 mod trace_points;
 
@@ -145,7 +146,10 @@ impl Engine {
                 if let Some(answer) = grant.answer.take() {
                     pending.exchange.get_or_insert_default().answer = Some(answer);
                 }
-                Granted::from(grant)
+                Granted {
+                    revocations: pending.revocations,
+                    ..Granted::from(grant)
+                }
             });
             pending.authenticated = Some(verdict);
             // Rules that were read under an earlier policy belong to the claimed names, which the grant may replace.

@@ -12,7 +12,7 @@ use core::time::Duration;
 use cluster_link::PeerSet;
 use shard_topics::{BranchQuery, Branches};
 use store_model::{Answer, ClientSession, Read, WallClock};
-use wire_message::{ClientId, Qos, Serial, TopicFilter, TopicName};
+use wire_message::{ClientId, PublisherId, Qos, Serial, TopicFilter, TopicName};
 use wire_mqtt::ReasonCode;
 
 use super::activity::{ActivityPage, ActivityQuery};
@@ -22,7 +22,7 @@ use super::gaps::{GapReport, KnownGroups};
 use super::ring::{NotRetained, RetainedQuery};
 use super::trace::TopicCounts;
 use super::{StreamMismatch, StreamQuery, StreamReply};
-use crate::access::AclRequest;
+use crate::access::{AclRequest, RevokedUsers};
 use crate::settings::SlowSettings;
 
 pub use self::clients::{
@@ -75,6 +75,13 @@ pub enum AdminQuery {
     /// End a session, and disconnect its client with 0x98 if it is connected. Answered with
     /// [`AdminReply::Done`].
     End(Box<str>),
+    /// Disconnect a client with 0x98 if it is connected, and keep its session. Answered with [`AdminReply::Done`].
+    Disconnect(Box<str>),
+    /// Disconnect the clients of the newest revocation, from this session index on. Answered with [`AdminReply::Revoked`].
+    /// Each version must reach all sessions before the next begins.
+    Revoke(Arc<RevokedUsers>, u32),
+    /// How messages name at most [`crate::limits::ADMIN_ROWS_MAX`] client IDs. Answered with [`AdminReply::Publishers`].
+    Publishers(Arc<BTreeSet<Box<str>>>),
     /// Delete a topic's retained message. Answered with [`AdminReply::Done`].
     DeleteRetained(TopicName),
     /// Invalidate the cached ACL decisions of one client, or of all for `None`, and recheck what
@@ -182,6 +189,10 @@ pub enum AdminReply {
     /// The number of leading messages accepted. The rest did not fit in the queue of internal
     /// publishes.
     Published(usize),
+    /// One for each client ID.
+    Publishers(Vec<PublisherId>),
+    /// The session index at which to continue, or `None` at the end.
+    Revoked(Option<u32>),
     /// A page of matching retained messages.
     Retained(RetainedPage),
     /// A page of matching clients.

@@ -74,6 +74,7 @@ impl Passwords {
             grant: Grant {
                 is_user,
                 superuser: user.superuser,
+                user_key: Some(self.user_key),
                 ..Grant::default()
             },
             is_from_backend: false,
@@ -105,6 +106,7 @@ impl Passwords {
             Outcome::Allow(Grant {
                 is_user: self.user_key == UserKey::Username,
                 superuser: user.superuser,
+                user_key: Some(self.user_key),
                 ..Grant::default()
             })
         } else {
@@ -250,6 +252,18 @@ impl Chain {
         // No authenticator has decided until the client-final message is checked.
         progress.position = self.0.len();
         Step::Challenge(answer.into_bytes().into(), AuthState(Arc::new(exchange)))
+    }
+
+    /// The users of files that `after` no longer has, or no longer as superusers.
+    #[must_use]
+    pub fn users_revoked_by(&self, after: &Self) -> Vec<Box<str>> {
+        let is_kept = |name: &str, before: &User| {
+            let mut found = after.user_lists().filter_map(|users| users.find(name));
+            found.any(|user| user.superuser || !before.superuser)
+        };
+        let users = self.user_lists().flat_map(Users::iter);
+        let revoked = users.filter(|(name, user)| !is_kept(name, user));
+        revoked.map(|(name, _)| name.into()).collect()
     }
 
     /// The static user lists.

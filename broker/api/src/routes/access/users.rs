@@ -114,8 +114,8 @@ pub(crate) struct UsersFilter {
 #[derive(Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct DeleteOptions {
-    /// Also disconnect the user's clients and end their sessions, on every node. This works for a user that is deleted already.
-    /// An enrolled device also loses its offline session, its will and its last-seen record
+    /// Also end the sessions of the clients that this disconnects, on every node. This works for a user that is deleted already.
+    /// An enrolled device also loses its offline session, its will, its delayed messages and its last-seen record
     disconnect: Option<bool>,
 }
 
@@ -265,7 +265,7 @@ pub(crate) async fn show_user(
 declare!(change_user: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Change a user
 ///
-/// Its connected clients stay connected.
+/// If it is no longer a superuser, its clients are disconnected on every node, and keep their sessions. A new password disconnects nobody.
 #[utoipa::path(put, path = "/authentication/{id}/users/{user_id}", tag = "Users", params(("id" = String, Path,), ("user_id" = String, Path,)), request_body = ChangedUser, responses((status = 200, body = UserView)))]
 pub(crate) async fn change_user(
     broker: BrokerHandle,
@@ -314,27 +314,34 @@ pub(crate) async fn change_user(
 declare!(delete_user: access = Administrator, scope = AccessControl, cluster = ByQuery(|query| if query.get("disconnect").as_deref() == Some("true") { Broadcast(First) } else { Local }), changes_database = true);
 /// Delete a user
 ///
-/// Its connected clients stay connected, unless `disconnect` is set.
+/// Its clients are disconnected on every node. They keep their sessions, unless `disconnect` is set.
 #[utoipa::path(delete, path = "/authentication/{id}/users/{user_id}", tag = "Users", params(("id" = String, Path,), ("user_id" = String, Path,), DeleteOptions), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_user(
     broker: BrokerHandle,
     PathParams((id, user_id)): PathParams<(String, String)>,
     Parameters(options): Parameters<DeleteOptions>,
 ) -> Result<StatusCode, Problem> {
-    let ((users, _), name) = (users(&broker, &id).await?, user_id.clone());
-    let (mut is_found, is_device) = run_blocking(move || {
-        let mut is_device = false;
-        let removed = users.update(&name, |existing| {
-            is_device = existing?.password.is_for_device();
-            Some(UserChange::Remove(name.as_str().into()))
-        });
-        Ok((removed.map_err(|error| write_error(&error))?, is_device))
+    let (users, _) = users(&broker, &id).await?;
+    let ends_sessions = options.disconnect == Some(true);
+    let (store, name) = (Arc::clone(&users), user_id.clone());
+    // A user that can't be read fails the deletion below.
+    let found = run_blocking(move || Ok(store.find(&name).ok().flatten())).await?;
+    let ends_device = ends_sessions && found.is_some_and(|it| it.password.is_for_device());
+    if ends_device {
+        // The deletion disconnects it.
+        remove::discard_will(&broker, &user_id).await?;
+    }
+    let name = user_id.clone();
+    let mut is_found = run_blocking(move || {
+        let removal = UserChange::Remove(name.as_str().into());
+        let removed = users.update(&name, |existing| existing.and(Some(removal)));
+        removed.map_err(|error| write_error(&error))
     })
     .await?;
-    if options.disconnect == Some(true) {
-        if is_device {
-            remove::end_session(&broker, &user_id).await?;
-        }
+    if ends_device {
+        remove::end_session(&broker, &user_id).await?;
+    }
+    if ends_sessions {
         is_found |= disconnect(&broker, &user_id).await?;
     }
     is_found

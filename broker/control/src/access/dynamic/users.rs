@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tracing::warn;
 
 use super::lww_map::{LwwMap, RemoteChanges};
+use super::revocations::Revocations;
 use crate::sync::locked;
 
 /// Size of the table's cache for users, indexes and filters.
@@ -46,6 +47,8 @@ pub struct UserStore {
     count: Mutex<usize>,
     /// Whether an enrolled device has been read or written since the start.
     has_devices: watch::Sender<bool>,
+    /// The users that were deleted or demoted, here or on another node.
+    pub(crate) revocations: Revocations,
 }
 
 impl UserChange {
@@ -88,6 +91,7 @@ impl UserStore {
             map: Some(map),
             count: Mutex::new(count),
             has_devices: watch::Sender::default(),
+            revocations: Revocations::default(),
         })
     }
 
@@ -216,8 +220,10 @@ impl UserStore {
         }
         let (changes, mut after) = (last_changes(changes), *count);
         let header = &mut |delta| header(*count, delta, &mut after);
+        let revoked = self.revoked_by(entries(&changes))?;
         self.map()?.change(entries(&changes), header)?;
         *count = after;
+        self.revocations.add(revoked);
         Ok(())
     }
 
@@ -234,9 +240,28 @@ impl UserStore {
             }).is_ok()
         });
         let mut after = *count;
+        let changes = remote.changes.iter();
+        let revoked = self.revoked_by(changes.map(|it| (&it.key[..], it.text.as_deref())))?;
         map.merge(&remote, &mut |delta| header(*count, delta, &mut after))?;
         *count = after;
+        self.revocations.add(revoked);
         Ok(())
+    }
+
+    /// The stored users that `changes` delete, or take the superuser flag from. An unreadable user counts as one.
+    fn revoked_by<'a>(
+        &self,
+        changes: impl Iterator<Item = Entry<'a>>,
+    ) -> io::Result<Vec<Box<str>>> {
+        let map = self.map()?;
+        let is_superuser = |text: &[u8]| text.ends_with(b":superuser");
+        let revoked = changes.filter(|(name, after)| match (map.find(name), *after) {
+            (Ok(None), _) => false,
+            (Ok(Some(before)), Some(after)) => is_superuser(&before) && !is_superuser(after),
+            (Ok(Some(_)), None) | (Err(_), _) => true,
+        });
+        let names = revoked.map(|(name, _)| String::from_utf8_lossy(name).into());
+        Ok(names.collect())
     }
 
     /// Returns once an enrolled device has been read or written.

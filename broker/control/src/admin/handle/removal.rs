@@ -1,9 +1,12 @@
-//! The steps of removing devices that every node must take: it bans them, and deletes their sessions and last-seen records.
+//! The steps of removing devices that every node must take: it bans them, and deletes their sessions, delayed messages and last-seen records.
 //!
 //! All nodes finish a step before the next begins, and each step can be repeated.
 
+mod delayed;
+
 use core::ops::AddAssign;
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -38,7 +41,7 @@ pub enum Sessions {
 }
 
 /// What some sessions hold.
-#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub struct SessionCounts {
     /// The sessions, connected or not.
     pub sessions: usize,
@@ -46,6 +49,12 @@ pub struct SessionCounts {
     pub connected: usize,
     /// Their queued and in-flight messages.
     pub messages: u64,
+    /// The delayed messages from their clients, or to their topics.
+    #[serde(default)]
+    pub delayed: usize,
+    /// The client IDs that have neither a session nor a last-seen record.
+    #[serde(default)]
+    pub unknown: BTreeSet<Box<str>>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -74,6 +83,8 @@ impl AddAssign for SessionCounts {
         self.sessions += other.sessions;
         self.connected += other.connected;
         self.messages += other.messages;
+        self.delayed += other.delayed;
+        self.unknown.retain(|id| other.unknown.contains(id));
     }
 }
 
@@ -114,14 +125,23 @@ impl Removal {
         let (store, added) = (self.broker.bans(), bans(sessions, users, author)?);
         let room = tokio::task::spawn_blocking(move || store.check_room(&added, wall_time()));
         room.await?.map_err(io::Error::other)?;
-        self.run(&Step::DiscardWills, sessions).await?;
+        self.discard_wills(sessions).await?;
         let (author, users) = (author.into(), users.to_vec());
         self.run(&Step::Ban { author, users }, sessions)
             .await
             .map(drop)
     }
 
-    /// Durably deletes the sessions with their queues and wills, and the last-seen records.
+    /// Discards the wills, so that no disconnect publishes them.
+    ///
+    /// # Errors
+    ///
+    /// If a shard does not answer.
+    pub async fn discard_wills(&mut self, sessions: &Sessions) -> io::Result<()> {
+        self.run(&Step::DiscardWills, sessions).await.map(drop)
+    }
+
+    /// Durably deletes the sessions with their queues and wills, the delayed messages and the last-seen records.
     ///
     /// # Errors
     ///
@@ -182,15 +202,19 @@ impl BrokerHandle {
     }
 
     async fn take_step(&self, step: &Step, sessions: &Sessions) -> io::Result<SessionCounts> {
-        match (sessions, step) {
+        let mut counts = match (sessions, step) {
             (_, Step::Ban { author, users }) => {
                 let banned = self.ban(bans(sessions, users, author)?, wall_time()).await;
                 banned.map_err(io::Error::other)?;
-                Ok(SessionCounts::default())
+                SessionCounts::default()
             }
-            (Sessions::Ids(ids), _) => self.apply_to_clients(step, ids).await,
-            (Sessions::Tenant(tenant), _) => self.apply_to_tenant(step, tenant).await,
+            (Sessions::Ids(ids), _) => self.apply_to_clients(step, ids).await?,
+            (Sessions::Tenant(tenant), _) => self.apply_to_tenant(step, tenant).await?,
+        };
+        if matches!(step, Step::Count | Step::End) {
+            counts.delayed = delayed::sweep(self, sessions, matches!(step, Step::End)).await?;
         }
+        Ok(counts)
     }
 
     async fn apply_to_tenant(&self, step: &Step, tenant: &str) -> io::Result<SessionCounts> {
@@ -232,6 +256,12 @@ impl BrokerHandle {
                 counts.sessions = views.len();
                 counts.connected = views.iter().filter(|it| it.connection.is_ok()).count();
                 counts.messages = views.iter().map(|it| it.queued + it.inflight as u64).sum();
+                let seen = self.local_presence(ids).await?;
+                let unseen = ids.iter().filter(|id| !seen.contains_key(&***id));
+                counts.unknown = unseen.cloned().collect();
+                for view in &views {
+                    counts.unknown.remove(view.client.as_str());
+                }
             }
             Step::DiscardWills => _ = self.query_clients(ids, AdminQuery::DiscardWills).await?,
             // Bans do not depend on the sessions that exist.
@@ -303,7 +333,10 @@ mod tests {
             let request: (Step, Sessions) = serde_json::from_str(sample).unwrap();
             assert_eq!(serde_json::to_string(&request).unwrap(), sample);
         }
-        let sample = r#"{"sessions":3,"connected":2,"messages":1}"#;
+        let previous = r#"{"sessions":3,"connected":2,"messages":1}"#;
+        let answer: SessionCounts = serde_json::from_str(previous).unwrap();
+        assert!(answer.sessions == 3 && answer.unknown.is_empty());
+        let sample = r#"{"sessions":3,"connected":2,"messages":1,"delayed":4,"unknown":["a"]}"#;
         let answer: SessionCounts = serde_json::from_str(sample).unwrap();
         assert_eq!(serde_json::to_string(&answer).unwrap(), sample);
     }

@@ -143,6 +143,9 @@ impl Engine {
                     .recent_refusals(client.as_deref(), self.info.clock),
             ),
             AdminQuery::End(client) => AdminReply::Done(self.end_client(&client, now, out)),
+            AdminQuery::Disconnect(it) => AdminReply::Done(self.disconnect_client(&it, now, out)),
+            AdminQuery::Revoke(users, from) => self.revoke_users(users, from, now, out),
+            AdminQuery::Publishers(ids) => handler.publishers(&ids),
             AdminQuery::DeleteRetained(it) => AdminReply::Done(self.delete_retained(&it, now)),
             AdminQuery::ClearAclCache(client) => {
                 AdminReply::Done(self.clear_acl_cache(client.as_deref(), now, out))
@@ -205,19 +208,25 @@ impl Engine {
         true
     }
 
-    /// Disconnects a client and ends its session. Returns false for an unknown client.
-    fn end_client(&mut self, client: &str, now: Instant, out: &mut Outputs) -> bool {
+    /// Disconnects a client, if it is connected. Returns false for an unknown client.
+    fn disconnect_client(&mut self, client: &str, now: Instant, out: &mut Outputs) -> bool {
         let Some(key) = self.clients.find(client) else {
             return false;
         };
         if let Some(connection) = self.clients.connection_of(key) {
             self.disconnect(connection, ReasonCode::AdministrativeAction, now, out);
         }
+        true
+    }
+
+    /// Disconnects a client and ends its session. Returns false for an unknown client.
+    fn end_client(&mut self, client: &str, now: Instant, out: &mut Outputs) -> bool {
+        let is_known = self.disconnect_client(client, now, out);
         // It may have ended with its connection.
-        if self.clients.sessions.contains(key) {
+        if let Some(key) = self.clients.find(client) {
             self.end_session(key, now, out);
         }
-        true
+        is_known
     }
 
     fn discard_wills(&mut self, ids: &BTreeSet<Box<str>>) -> AdminReply {

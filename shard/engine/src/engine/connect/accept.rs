@@ -6,7 +6,7 @@ use shard_session::{
 };
 use shard_topics::{Mark, SubscriptionId};
 use store_model::{ExpirySource, Number};
-use wire_message::{ClientId, Instant, PublisherId};
+use wire_message::{ClientId, Instant};
 use wire_mqtt::{Connack, ConnackProperties, Connect, Packet, ReasonCode};
 
 use super::disconnect::{Detach, TAKEN_OVER};
@@ -162,7 +162,7 @@ impl Engine {
         now: Instant,
     ) -> SessionKey {
         self.clients.counters.session_created += 1;
-        let publisher = PublisherId(self.clients.hash_of(client.as_str()) | 1);
+        let publisher = self.clients.publisher_id(client.as_str());
         let persistent = negotiated.session_expiry.outlives_connection();
         let is_stored = persistent && self.clients.is_durable_listener(connection);
         let number = if is_stored {

@@ -106,6 +106,10 @@ impl AuthHandler<'_> {
         let verdict = self.authenticate_client(key, connect, client, transport_info, out)?;
         let clients = &mut *self.clients;
         Some(match verdict {
+            // The next attempt gets the user's current record.
+            Ok(granted) if clients.is_login_revoked(key, connect, client, &granted) => {
+                Err(ReasonCode::ServerUnavailable)
+            }
             Ok(mut granted) if clients.authorizer.has_stored_rules() => clients
                 .load_stored_rules(key, connect, client, &mut granted, out)?
                 .map(|()| granted),
@@ -303,6 +307,7 @@ impl AuthHandler<'_> {
         let (listener, zone, peer) = (connection.listener, connection.zone, connection.peer.into());
         let pending = connection.pending_mut();
         pending.waiting = Some(Wait::Authenticated);
+        pending.revocations = self.clients.revoked_users.version();
         let credentials = Credentials {
             client: client.clone(),
             username: connect.username.map(Into::into),

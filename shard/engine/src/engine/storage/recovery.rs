@@ -6,7 +6,7 @@ use store_model::{
     ClientSession, Due, Forward, Operation, PutSession, SessionKind, StoredDelayed, StoredRetained,
     StoredSession, StoredSubscription,
 };
-use wire_message::{FilterTarget, Instant, PublisherId, ShardId, TopicFilter};
+use wire_message::{FilterTarget, Instant, ShardId, TopicFilter};
 
 use crate::clients::{Session, UNARMED, expiry_reason, from_record};
 use crate::engine::Engine;
@@ -115,7 +115,7 @@ impl Engine {
         now: Instant,
     ) -> Vec<(ShardId, Restored)> {
         let clock = self.clients.store.clock();
-        let publisher = PublisherId(self.clients.hash_of(stored.client.as_str()) | 1);
+        let publisher = self.clients.publisher_id(stored.client.as_str());
         let mut session = Session {
             client: stored.client.clone(),
             connection: None,

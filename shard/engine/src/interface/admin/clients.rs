@@ -18,7 +18,7 @@ pub struct ClientFilter {
     pub client: Option<Box<str>>,
     /// A substring of the client ID.
     pub client_part: Option<Box<str>>,
-    /// The exact username. Offline sessions have none.
+    /// The exact username. An offline session has one only if the revocation of its user has disconnected it.
     pub username: Option<Box<str>>,
     /// A substring of the username.
     pub username_part: Option<Box<str>>,

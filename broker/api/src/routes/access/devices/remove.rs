@@ -4,18 +4,20 @@
 
 mod selection;
 
+use std::collections::BTreeSet;
 use std::io;
 
 use axum::Json;
 use broker_access::RuleScope;
 use broker_control::{
-    BrokerHandle, OnExisting, Removal, RulesChange, SessionCounts, Sessions, UserChange,
+    BrokerHandle, OnExisting, Removal, RulesChange, SessionCounts, Sessions, UserChange, wall_time,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{ClientId, TopicFilter};
 
 use self::selection::Selection;
+use super::revoke::BANS;
 use crate::auth::Scope;
 use crate::cluster;
 use crate::request::{AuditNames, Audited, Body, ErrorCode, Parameters, Problem, run_blocking};
@@ -37,9 +39,13 @@ pub(crate) struct DeviceRemoval {
     prefix: Option<String>,
     /// All enrolled devices of this tenant. With `tenants.isolate`, all its sessions and built-in users
     tenant: Option<String>,
-    /// Also delete the retained messages that match this topic filter, in which `${clientid}` stands for each device's ID.
+    /// Also delete the retained messages that match this topic filter. It must contain `${clientid}`, which stands for each device's ID,
+    /// unless a whole isolated tenant is removed.
     /// With `tenants.isolate`, it is relative to the tenant's topics. Default: none, or all of an isolated tenant
     retained: Option<String>,
+    /// Also remove and ban those of `ids` that are unknown
+    #[serde(default)]
+    ban_unknown: bool,
 }
 
 /// Options for removing devices
@@ -59,7 +65,9 @@ pub(crate) struct RemovedDevices {
     devices: usize,
     /// The first 20 of them
     names: Vec<String>,
-    /// Those that have a secret or password in the built-in database
+    /// The given IDs without a user, session, last-seen record, ACL rule or ban. They are skipped, unless `ban_unknown` is set
+    unknown: Vec<String>,
+    /// Devices that have a secret or password in the built-in database
     credentials: usize,
     /// Sessions, each with its subscriptions and will
     sessions: usize,
@@ -67,6 +75,8 @@ pub(crate) struct RemovedDevices {
     connected: usize,
     /// Their queued and in-flight messages
     queued_messages: u64,
+    /// Delayed messages that they have published, or whose topic has their ID as a level, before that of any other enrolled device
+    delayed_messages: usize,
     /// Built-in ACL rules
     acl_rules: usize,
     retained_messages: u64,
@@ -90,7 +100,7 @@ impl Audited for DeviceRemoval {
 declare!(remove_devices: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Remove devices by ID, prefix or tenant
 ///
-/// Deletes their credentials, sessions with queues and wills, built-in ACL rules and last-seen records on all nodes, and the retained
+/// Deletes their credentials, sessions with queues and wills, delayed messages, built-in ACL rules and last-seen records on all nodes, and the retained
 /// messages under `retained`. Their IDs stay banned, so that their certificates are refused. A key also needs the scope `connections`.
 /// If the request fails or is interrupted, repeat it.
 #[utoipa::path(post, path = "/devices/remove/bulk", tag = "Devices", params(RemovalOptions), request_body = DeviceRemoval, responses((status = 200, body = RemovedDevices)))]
@@ -110,6 +120,7 @@ pub(crate) async fn remove_devices(
         removal: Removal::new(&context.broker),
         context,
         is_dry_run: dry_run,
+        bans_unknown: request.ban_unknown,
         report: RemovedDevices::default(),
     };
     let result = remover.remove(selection, &retained).await;
@@ -122,7 +133,14 @@ pub(crate) async fn remove_devices(
     Ok(Json(remover.report))
 }
 
-/// Deletes the session, the will and the last-seen record of a device, as far as their nodes can be reached.
+/// Discards the will of a device, as far as its node can be reached.
+pub(crate) async fn discard_will(broker: &BrokerHandle, id: &str) -> Result<(), Problem> {
+    let (mut removal, sessions) = (Removal::new(broker), Sessions::Ids(vec![id.into()]));
+    let discarded = removal.discard_wills(&sessions).await;
+    discarded.map_err(|error| failed(&error))
+}
+
+/// Deletes the session, the will, the delayed messages and the last-seen record of a device, as far as their nodes can be reached.
 pub(crate) async fn end_session(broker: &BrokerHandle, id: &str) -> Result<(), Problem> {
     let mut removal = Removal::new(broker);
     let ended = removal.end(&Sessions::Ids(vec![id.into()])).await;
@@ -137,6 +155,7 @@ fn failed(error: &io::Error) -> Problem {
 /// The retained messages to delete.
 enum Retained {
     None,
+    /// A filter within an isolated tenant.
     Matching(TopicFilter),
     /// A filter with placeholders.
     PerDevice(String),
@@ -159,11 +178,11 @@ impl Retained {
                 let message = "`retained` can have no placeholder for an isolated tenant";
                 Err(Problem::bad_request(message))
             }
-            (false, None) if selection.is_isolated => {
-                let message = "`retained` needs the placeholder for the client ID, because the IDs can be of several isolated tenants";
+            (false, None) => {
+                let message = "`retained` needs the placeholder for the client ID, or it would also delete the messages of other devices";
                 Err(Problem::bad_request(message))
             }
-            (false, _) => Self::filter(&text, tenant, "").map(Self::Matching),
+            (false, Some(_)) => Self::filter(&text, tenant, "").map(Self::Matching),
         }
     }
 
@@ -186,6 +205,7 @@ struct Remover {
     context: Context,
     removal: Removal,
     is_dry_run: bool,
+    bans_unknown: bool,
     report: RemovedDevices,
 }
 
@@ -201,12 +221,20 @@ impl Remover {
         if let Some(tenant) = tenant {
             self.remove_sessions(&Sessions::Tenant(tenant), &[]).await?;
         }
-        while let Some(names) = selection.next_batch(&broker).await? {
+        while let Some(mut names) = selection.next_batch(&broker).await? {
+            // An ID that is not enrolled is only a client ID: other clients can have it as their user name.
+            let users = self.stored_users(names.clone()).await?;
+            let unknown = self.unknown(&names, &users).await?;
+            self.report
+                .unknown
+                .extend(unknown.iter().map(ToString::to_string));
+            names.retain(|name| self.bans_unknown || !unknown.contains(name));
+            if names.is_empty() {
+                continue;
+            }
             self.report.devices += names.len();
             let listed = names.iter().take(NAMES_MAX - self.report.names.len());
             self.report.names.extend(listed.map(ToString::to_string));
-            // An ID that is not enrolled is only a client ID: other clients can have it as their user name.
-            let users = self.stored_users(names.clone()).await?;
             if is_by_id {
                 self.remove_sessions(&Sessions::Ids(names.clone()), &users)
                     .await?;
@@ -233,6 +261,38 @@ impl Remover {
         Ok(())
     }
 
+    /// Those of `names` of which no node has a trace. `users` are the enrolled ones.
+    async fn unknown(
+        &mut self,
+        names: &[Box<str>],
+        users: &[Box<str>],
+    ) -> Result<BTreeSet<Box<str>>, Problem> {
+        let broker = &self.context.broker;
+        let (bans, rules) = (broker.bans(), broker.access_chain().await.dynamic.rules);
+        let mut ids = names.to_vec();
+        ids.retain(|id| !users.contains(id));
+        let ids = run_blocking(move || {
+            // An ID that is banned already can be left from an interrupted removal.
+            let is_banned = |id: &str| {
+                BANS.iter()
+                    .any(|by| bans.find(*by, id, wall_time()).is_some())
+            };
+            let lacks_rules = |id: &str| {
+                rules
+                    .find(RuleScope::Client, id)
+                    .is_ok_and(|it| it.is_empty())
+            };
+            ids.retain(|id| !is_banned(id) && lacks_rules(id));
+            Ok(ids)
+        })
+        .await?;
+        if ids.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let counts = self.removal.count(&Sessions::Ids(ids)).await;
+        Ok(counts.map_err(|error| failed(&error))?.unknown)
+    }
+
     async fn remove_sessions(
         &mut self,
         sessions: &Sessions,
@@ -252,6 +312,7 @@ impl Remover {
         self.report.sessions += counts.sessions;
         self.report.connected += counts.connected;
         self.report.queued_messages += counts.messages;
+        self.report.delayed_messages += counts.delayed;
         Ok(())
     }
 

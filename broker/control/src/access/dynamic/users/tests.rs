@@ -22,6 +22,32 @@ fn names(users: &UserStore) -> String {
         .join(" ")
 }
 
+#[tokio::test]
+async fn only_deleted_and_demoted_users_are_revoked() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let users = UserStore::open(folder.path()).expect("a new store opens");
+    let before = [
+        set("deleted", "x"),
+        set("demoted", "x:superuser"),
+        set("promoted", "x"),
+        set("root", "x:superuser"),
+        set("rotated", "x"),
+    ];
+    users.change(&before).expect("written");
+    let after = [
+        remove("deleted"),
+        set("demoted", "x"),
+        set("promoted", "x:superuser"),
+        set("root", "y:superuser"),
+        set("rotated", "y"),
+        remove("unknown"),
+    ];
+    users.change(&after).expect("written");
+    let revoked = users.revocations.next_batch().await;
+    let revoked: Vec<&str> = revoked.iter().map(|name| &**name).collect();
+    assert_eq!(revoked, ["deleted", "demoted"]);
+}
+
 #[test]
 fn users_survive_a_restart() {
     let folder = tempfile::tempdir().expect("a temporary directory");

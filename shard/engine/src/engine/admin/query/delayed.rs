@@ -1,11 +1,12 @@
 //! Listing delayed messages.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use wire_message::{Instant, Message};
 
 use super::QueryHandler;
-use crate::interface::{DelayedId, DelayedView};
+use crate::interface::{AdminReply, DelayedId, DelayedView};
 use crate::limits::ADMIN_ROWS_MAX;
 
 impl QueryHandler<'_> {
@@ -22,5 +23,10 @@ impl QueryHandler<'_> {
         let later = self.delayed.due_from(after.due);
         let later = later.filter(|(it, _)| *it > position);
         later.take(ADMIN_ROWS_MAX).map(view).collect()
+    }
+
+    /// The publisher that the messages of each of these clients have.
+    pub(super) fn publishers(&self, ids: &BTreeSet<Box<str>>) -> AdminReply {
+        AdminReply::Publishers(ids.iter().map(|id| self.clients.publisher_id(id)).collect())
     }
 }

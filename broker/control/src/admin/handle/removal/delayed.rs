@@ -1,0 +1,117 @@
+//! The delayed messages of removed devices: those that they have published, and those to their topics.
+//!
+//! A topic belongs to the first device whose ID is one of its levels. So `devices/2/relay/1` is not a topic of the device `1`.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use shard_engine::limits::ADMIN_ROWS_MAX;
+use shard_engine::{AdminQuery, AdminReply, DelayedId, DelayedView};
+use wire_message::ClientId;
+
+use super::Sessions;
+use crate::access::UserStore;
+use crate::admin::handle::BrokerHandle;
+use crate::admin::handle::sessions::shard_timeout;
+
+/// Recognizes the messages of the removed devices.
+struct Owners {
+    ids: BTreeSet<Box<str>>,
+    publishers: BTreeSet<u64>,
+    /// An isolated tenant that is removed as a whole.
+    tenant: Option<Box<str>>,
+    /// The setting `tenants.isolate`.
+    is_isolated: bool,
+    users: Arc<UserStore>,
+}
+
+/// Counts the delayed messages of `sessions` on this node, and cancels them if `cancels` is set.
+pub(super) async fn sweep(
+    broker: &BrokerHandle,
+    sessions: &Sessions,
+    cancels: bool,
+) -> io::Result<usize> {
+    let (owners, mut count) = (Arc::new(Owners::new(broker, sessions).await?), 0);
+    for shard in broker.shards() {
+        let mut next = Some(DelayedId::default());
+        while let Some(after) = next {
+            let reply = broker.query_shard(shard, AdminQuery::Delayed(after)).await;
+            let Some(AdminReply::Delayed(page)) = reply else {
+                return Err(shard_timeout());
+            };
+            next = page.get(ADMIN_ROWS_MAX - 1).map(|last| last.id);
+            let owners = Arc::clone(&owners);
+            let found = tokio::task::spawn_blocking(move || owners.select(&page)).await??;
+            count += found.len();
+            let cancel = |id: DelayedId| broker.query_shard(shard, AdminQuery::Cancel(id));
+            if cancels
+                && join_all(found.into_iter().map(cancel))
+                    .await
+                    .contains(&None)
+            {
+                return Err(shard_timeout());
+            }
+        }
+    }
+    Ok(count)
+}
+
+impl Owners {
+    async fn new(broker: &BrokerHandle, sessions: &Sessions) -> io::Result<Self> {
+        let (ids, tenant) = match sessions {
+            Sessions::Ids(ids) => (ids.as_slice(), None),
+            Sessions::Tenant(tenant) => (&[][..], Some(tenant.clone())),
+        };
+        let mut publishers = BTreeSet::new();
+        for reply in broker.query_clients(ids, AdminQuery::Publishers).await? {
+            if let AdminReply::Publishers(found) = reply {
+                publishers.extend(found.iter().map(|publisher| publisher.0));
+            }
+        }
+        Ok(Self {
+            ids: ids.iter().cloned().collect(),
+            publishers,
+            tenant,
+            is_isolated: broker.is_set_to("tenants.isolate", "true"),
+            users: broker.stored_users(),
+        })
+    }
+
+    /// May block on disk I/O.
+    fn select(&self, page: &[DelayedView]) -> io::Result<Vec<DelayedId>> {
+        let mut found = Vec::new();
+        for DelayedView { id, message, .. } in page {
+            if self.publishers.contains(&message.publisher().0)
+                || self.owns(message.topic().as_str())?
+            {
+                found.push(*id);
+            }
+        }
+        Ok(found)
+    }
+
+    fn owns(&self, topic: &str) -> io::Result<bool> {
+        if self.is_isolated {
+            let mounted = topic.strip_prefix("tenants/");
+            let Some((tenant, own)) = mounted.and_then(|it| it.split_once('/')) else {
+                return Ok(false);
+            };
+            let is_removed = |level: &str| {
+                ClientId::of_tenant(tenant, level).is_some_and(|id| self.ids.contains(id.as_str()))
+            };
+            return Ok(self.tenant.as_deref() == Some(tenant) || own.split('/').any(is_removed));
+        }
+        let Some(position) = topic.split('/').position(|it| self.ids.contains(it)) else {
+            return Ok(false);
+        };
+        for level in topic.split('/').take(position) {
+            let user = self.users.find(level)?;
+            if user.is_some_and(|it| it.password.is_for_device()) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}
