@@ -72,6 +72,7 @@ impl QueryHandler<'_> {
         let granted = Granted {
             is_user: principal.is_user,
             full: principal.grant.clone(),
+            ..Granted::default()
         };
         let authorizer = &clients.authorizer;
         let mut refusal = authorizer.policy().disconnect_reason(&who, now);
