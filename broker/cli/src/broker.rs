@@ -177,6 +177,19 @@ impl Broker {
         self
     }
 
+    /// Its writes fail unless `tag`, without its quotes, is current.
+    pub(crate) fn if_match(mut self, tag: Option<&str>) -> Self {
+        let condition = tag.map(|tag| ("if-match", format!("\"{tag}\"")));
+        self.headers.extend(condition);
+        self
+    }
+
+    /// The tag that its writes depend on, without its quotes.
+    pub(crate) fn tag(&self) -> Option<&str> {
+        let (_, tag) = self.headers.iter().rfind(|(name, _)| *name == "if-match")?;
+        Some(tag.trim_start_matches("W/").trim_matches('"'))
+    }
+
     /// Like [`Self::request`]. Also returns a client whose writes fail if what this request has read is no longer current.
     pub(crate) fn request_for_update(
         &self,

@@ -112,6 +112,9 @@ pub struct RemoveArguments {
     /// Remove them. Without this, the command only shows what it would remove, and exits with 1
     #[arg(long)]
     pub yes: bool,
+    /// Remove nothing unless the devices are those of the preview that printed this tag
+    #[arg(long, value_name = "TAG", requires = "yes", conflicts_with_all = ["ids", "names"])]
+    pub if_match: Option<String>,
     /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,

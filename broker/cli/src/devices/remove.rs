@@ -34,8 +34,15 @@ pub(super) fn remove(
 ) -> Result<(), CliError> {
     let path = format!("{PATH}/remove/bulk?dry_run={}", !arguments.yes);
     let (mut total, mut unknown) = (Value::Null, Vec::<Value>::new());
+    let broker = broker.clone().if_match(arguments.if_match.as_deref());
+    let mut confirmation = "--yes".to_owned();
     for request in requests(arguments, errors)? {
-        let report = parse_response(&broker.request("POST", &path, &request.to_string())?)?;
+        let (report, bound) = broker.request_for_update("POST", &path, &request.to_string())?;
+        // A list of IDs cannot grow after its preview.
+        if let Some(tag) = bound.tag().filter(|_| request["ids"].is_null()) {
+            confirmation = format!("--yes --if-match {tag}");
+        }
+        let report = parse_response(&report)?;
         unknown.extend(report["unknown"].as_array().into_iter().flatten().cloned());
         if total.is_null() {
             total = report;
@@ -57,8 +64,8 @@ pub(super) fn remove(
         writeln!(out, "No device matches.")?;
     }
     if !arguments.yes {
-        let why = "nothing has changed; add --yes to remove this and ban the IDs";
-        return Err(CliError::Refused(why.to_owned()));
+        let why = format!("nothing has changed; add {confirmation} to remove this and ban the IDs");
+        return Err(CliError::Refused(why));
     }
     if !arguments.broker.json {
         if !is_empty {

@@ -13,14 +13,17 @@ use broker_control::{
     BrokerHandle, OnExisting, Removal, RulesChange, SessionCounts, Sessions, UserChange, wall_time,
 };
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use utoipa::{IntoParams, ToSchema};
-use wire_message::{ClientId, TopicFilter};
+use wire_message::{ClientId, Seed, TopicFilter};
 
 use self::selection::Selection;
 use super::revoke::BANS;
 use crate::auth::Scope;
 use crate::cluster;
-use crate::request::{AuditNames, Audited, Body, ErrorCode, Parameters, Problem, run_blocking};
+use crate::request::{
+    AuditNames, Audited, Body, EntityTag, ErrorCode, IfMatch, Parameters, Problem, run_blocking,
+};
 use crate::routes::access::acl::unreadable;
 use crate::routes::access::users::{read_error, write_error};
 use crate::routes::context::Context;
@@ -30,7 +33,7 @@ use crate::routes::messages::retained::{Sweep, sweep};
 const NAMES_MAX: usize = 20;
 
 /// The devices to remove: exactly one of `ids`, `prefix` and `tenant`
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DeviceRemoval {
     /// Up to 10000 device IDs, enrolled or not. With `tenants.isolate`, each is `tenant:NAME:ID`
@@ -97,32 +100,34 @@ impl Audited for DeviceRemoval {
     }
 }
 
-declare!(remove_devices: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
+declare!(remove_devices: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true, precondition = Handler);
 /// Remove devices by ID, prefix or tenant
 ///
 /// Deletes their credentials, sessions with queues and wills, delayed messages, built-in ACL rules and last-seen records on all nodes, and the retained
 /// messages under `retained`. Their IDs stay banned, so that their certificates are refused. A key also needs the scope `connections`.
+/// With the `ETag` of a dry run as `If-Match`, it removes exactly the devices of that preview, or nothing.
 /// If the request fails or is interrupted, repeat it.
 #[utoipa::path(post, path = "/devices/remove/bulk", tag = "Devices", params(RemovalOptions), request_body = DeviceRemoval, responses((status = 200, body = RemovedDevices)))]
 pub(crate) async fn remove_devices(
     context: Context,
+    if_match: IfMatch,
     options: Result<Parameters<RemovalOptions>, Problem>,
     body: Result<Body<DeviceRemoval>, Problem>,
-) -> Result<Json<RemovedDevices>, Problem> {
+) -> Result<(EntityTag, Json<RemovedDevices>), Problem> {
     if !context.caller.scopes.contains(Scope::Connections) {
         let message = "removing devices also needs the scope `connections`";
         return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
     }
     let (Parameters(RemovalOptions { dry_run }), Body(request)) = (options?, body?);
     let selection = Selection::new(&context.broker, &request).await?;
-    let retained = Retained::new(request.retained, &selection)?;
-    let mut remover = Remover {
-        removal: Removal::new(&context.broker),
-        context,
-        is_dry_run: dry_run,
-        bans_unknown: request.ban_unknown,
-        report: RemovedDevices::default(),
-    };
+    let retained = Retained::new(request.retained.clone(), &selection)?;
+    let mut remover = Remover::new(context.clone(), &request, dry_run);
+    if if_match.is_present() {
+        let mut preview = Remover::new(context, &request, true);
+        preview.remove(selection.clone(), &Retained::None).await?;
+        if_match.check(&preview.tag(&request))?;
+        remover.confirmed = Some(preview.selected);
+    }
     let result = remover.remove(selection, &retained).await;
     cluster::report(remover.removal.failed_nodes());
     result?;
@@ -130,7 +135,7 @@ pub(crate) async fn remove_devices(
         let message = "the devices are banned, but their removal is incomplete, because a node failed or a partition was unavailable or moving; repeat it";
         return Err(Problem::unavailable(message));
     }
-    Ok(Json(remover.report))
+    Ok((remover.tag(&request), Json(remover.report)))
 }
 
 /// Discards the will of a device, as far as its node can be reached.
@@ -206,10 +211,40 @@ struct Remover {
     removal: Removal,
     is_dry_run: bool,
     bans_unknown: bool,
+    /// The hash of each selected name.
+    selected: BTreeSet<u64>,
+    /// Those of a confirmed preview. A device that is enrolled during the removal is not among them, and stays.
+    confirmed: Option<BTreeSet<u64>>,
     report: RemovedDevices,
 }
 
 impl Remover {
+    fn new(context: Context, request: &DeviceRemoval, is_dry_run: bool) -> Self {
+        Self {
+            removal: Removal::new(&context.broker),
+            context,
+            is_dry_run,
+            bans_unknown: request.ban_unknown,
+            selected: BTreeSet::new(),
+            confirmed: None,
+            report: RemovedDevices::default(),
+        }
+    }
+
+    /// Identifies the request, and the devices that it has selected.
+    fn tag(&self, request: &DeviceRemoval) -> EntityTag {
+        let devices = self.selected.iter().fold(0_u64, |all, hash| all ^ hash);
+        EntityTag::of(json!([request, devices]))
+    }
+
+    /// Whether to remove this device.
+    fn select(&mut self, name: &str) -> bool {
+        let hash = Seed(0).hash(name.as_bytes());
+        let is_selected = self.confirmed.as_ref().is_none_or(|it| it.contains(&hash));
+        self.selected.extend(is_selected.then_some(hash));
+        is_selected
+    }
+
     async fn remove(
         &mut self,
         mut selection: Selection,
@@ -223,12 +258,14 @@ impl Remover {
         }
         while let Some(mut names) = selection.next_batch(&broker).await? {
             // An ID that is not enrolled is only a client ID: other clients can have it as their user name.
-            let users = self.stored_users(names.clone()).await?;
+            let mut users = self.stored_users(names.clone()).await?;
             let unknown = self.unknown(&names, &users).await?;
             self.report
                 .unknown
                 .extend(unknown.iter().map(ToString::to_string));
             names.retain(|name| self.bans_unknown || !unknown.contains(name));
+            names.retain(|name| self.select(name));
+            users.retain(|name| self.select(name));
             if names.is_empty() {
                 continue;
             }

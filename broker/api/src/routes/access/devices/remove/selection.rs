@@ -16,6 +16,7 @@ use crate::routes::access::users::read_error;
 const BATCH: usize = 1000;
 
 /// The validated selection, and how far it has been read.
+#[derive(Clone)]
 pub(super) struct Selection {
     selector: Selector,
     /// The setting `tenants.isolate`, with which devices are ordinary users.
@@ -24,6 +25,7 @@ pub(super) struct Selection {
     after: Option<Box<str>>,
 }
 
+#[derive(Clone)]
 enum Selector {
     /// The IDs that are left.
     Ids(Vec<Box<str>>),
