@@ -45,5 +45,5 @@ pub use credentials::{
 pub use csv::{Cells, Column, ImportWarnings, Table, TableRow, table_record};
 pub use policy::{
     Anonymous, AuthzStep, DecisionReason, Excerpt, Filtering, Policy, PolicyDiff, PolicySettings,
-    PolicyTransition, Source,
+    PolicyTransition, Source, needs_rule,
 };

@@ -5,6 +5,7 @@ mod changes;
 mod diff;
 mod filtering;
 mod reason;
+mod system_topics;
 mod transition;
 mod version;
 
@@ -25,6 +26,7 @@ use crate::backend::{BackendId, BackendQuery, Request};
 pub use self::admission::Anonymous;
 pub use self::diff::{Excerpt, PolicyDiff};
 pub use self::filtering::Filtering;
+pub use self::system_topics::needs_rule;
 pub use self::transition::PolicyTransition;
 
 /// Maximum length of the rule change history. Decisions cached under an older version are invalid.
@@ -181,7 +183,7 @@ impl Policy {
         if self.settings.sources_disabled {
             return AuthzStep::Done(Permission::Undecided);
         }
-        AuthzStep::Done(self.permission(self.settings.no_match))
+        AuthzStep::Done(self.permission(self.unmatched_effect(&principal, &action)))
     }
 
     /// Whether all sources were evaluated without a match.
@@ -265,7 +267,7 @@ impl Policy {
                 return Some((effect, true));
             }
         }
-        Some((self.settings.no_match, false))
+        Some((self.unmatched_effect(principal, action), false))
     }
 
     /// Evaluates one source. `None` if no rule matches or the source is a backend.
@@ -351,7 +353,7 @@ impl AclRules for Policy {
             if self.settings.sources_disabled {
                 return (Permission::Undecided, true);
             }
-            if client_rules.is_none() {
+            if client_rules.is_none() && !needs_rule(principal, action) {
                 return (Permission::Allow, true);
             }
         }

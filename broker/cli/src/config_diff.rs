@@ -27,7 +27,10 @@ pub(crate) fn config_diff(
     let loaded = broker_config::load_partial(file, environment);
     let (mut loaded, unset) = loaded
         .map_err(|error| CliError::Refused(format!("the configuration is invalid\n{error}")))?;
-    let on_disk = loaded.values.iter().map(ConfigValue::from);
+    let on_disk = loaded
+        .values
+        .iter()
+        .map(|it| ConfigValue::from(&it.masked()));
     let on_disk: Vec<_> = on_disk.map(|value| json!(value)).collect();
     let mut differences = differences(running.as_array().map_or(&[], Vec::as_slice), &on_disk);
     let is_known = |key: &str| {

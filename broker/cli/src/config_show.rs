@@ -65,8 +65,8 @@ pub fn config_show(
     json: bool,
     out: &mut dyn Write,
 ) -> io::Result<Outcome> {
-    let values = match broker_config::load_effective(file, environment) {
-        Ok(loaded) => loaded.values,
+    let values: Vec<_> = match broker_config::load_effective(file, environment) {
+        Ok(loaded) => loaded.values.iter().map(Effective::masked).collect(),
         Err(error) => {
             writeln!(out, "{error}")?;
             return Ok(Outcome::Refused);

@@ -1,6 +1,7 @@
 //! Validation that spans several keys or goes beyond a range check.
 
 mod access;
+mod authorities;
 mod operating;
 mod transport;
 
@@ -8,6 +9,7 @@ use cluster_link::Release;
 use regex::Regex;
 use wire_message::{FilterRef, TopicRef};
 
+use crate::tls::{API_CERTIFICATE, API_EXPOSED, is_api_exposed, is_written};
 use crate::value::{Auto, Durability, ListenAddress, literal};
 use crate::{Config, Effective, Finding, Origin, ZonesConfig};
 
@@ -47,6 +49,7 @@ pub(crate) fn check(config: &Config, values: &[Effective]) -> Vec<Finding> {
     rewrite(config, &mut findings);
     config.check_streams(|key, problem| findings.add(key, problem));
     access::check(config, &mut findings);
+    authorities::check(config, &mut findings);
     operating::check(config, &mut findings);
     findings.found
 }
@@ -66,6 +69,9 @@ pub(crate) fn warnings(config: &Config, values: &[Effective]) -> Vec<Finding> {
                  or accept the risk with `quic_options.early_data_with_key_file = true`",
             );
         }
+    }
+    if is_api_exposed(config) && !is_written(values, API_CERTIFICATE) {
+        findings.add("api.bind", API_EXPOSED);
     }
     findings.found
 }

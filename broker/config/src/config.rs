@@ -21,7 +21,7 @@ use crate::section::{ExhookConfig, PluginsConfig, RuleEngineConfig, SchemaRegist
 use crate::unset::Unset;
 use crate::{
     CHANGES_FILE, Changes, Effective, FileSnapshot, Finding, Key, LoadError, Origin, Override,
-    TypedDocuments, check, environment, read, warnings,
+    TypedDocuments, check, environment, read, tls, warnings,
 };
 
 section! {
@@ -285,6 +285,7 @@ fn read_all(
     findings.extend(apply_layers(&mut tree, &written, changes, environment));
     let masks = pasted_masks(&tree, "");
     ZonesConfig::inherit_globals(&mut tree);
+    tls::imply_switches(&mut tree);
     let access_lists = AccessLists::of(&tree);
     let mut decoder = Decoder::new(keys());
     let fields = decoder.fields(Some(tree));
@@ -322,6 +323,7 @@ pub fn written_values(
         changes,
         &environment.into_iter().collect(),
     );
+    tls::imply_switches(&mut tree);
     crate::json::json(tree)
 }
 

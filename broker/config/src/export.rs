@@ -10,7 +10,7 @@ use crate::config::apply_layers;
 use crate::document::{self, Source};
 use crate::field::join;
 use crate::node::{Content, Form, Node, Scalar};
-use crate::secrets::masked;
+use crate::secrets::{masked, masked_request};
 use crate::{Changes, Effective, FileSnapshot, LoadError, Origin, REDACTED, json_of};
 
 const HEADER: &str = "\
@@ -21,9 +21,6 @@ const HEADER: &str = "\
 
 /// It has a single underscore, so these variables do not override keys.
 const VARIABLE_PREFIX: &str = "SKEIN_SECRET_";
-
-/// Any other header can be a credential, whatever it is called.
-const PUBLIC_HEADERS: [&str; 2] = ["accept", "content-type"];
 
 /// A configuration as the text of a file, without the defaults.
 pub struct Export {
@@ -200,18 +197,8 @@ fn is_secret(text: &str, is_string: bool, path: &str, shown: Option<&Value>) -> 
         Some(shown) => shown != text && shown.to_string().contains(REDACTED),
         None => masked(name, text, false).is_some(),
     };
-    // Chat services keep their secret in the path, which only administrators see, and an export goes to version control.
-    let is_webhook = name == "url" && path.starts_with("connectors.http.")
-        || name == "path" && path.starts_with("actions.http.") && !text.is_empty();
-    // A rule or connector can be named `headers`, and a variable cannot stand for its numbers and booleans.
-    let is_header = is_string
-        && path.contains(".headers.")
-        && !text.is_empty()
-        && !PUBLIC_HEADERS.contains(&name.to_ascii_lowercase().as_str());
-    // An action's body is a template in any format, so each word may be the name of a field.
-    let mut words = text.split(|it: char| !it.is_ascii_alphanumeric());
-    let is_secret_body = name == "body" && words.any(|word| masked(word, text, true).is_some());
-    (is_masked || is_webhook || is_header || is_secret_body) && !text.starts_with("file://")
+    let is_sent = masked_request(path, text, is_string).is_some();
+    (is_masked || is_sent) && !text.starts_with("file://")
 }
 
 fn quoted(text: &str) -> String {

@@ -38,6 +38,7 @@ mod settings;
 mod snapshot;
 mod streams;
 mod suggest;
+mod tls;
 mod unset;
 pub mod value;
 mod warnings;
@@ -68,3 +69,4 @@ pub use secrets::{REDACTED, for_viewer, is_masked, redacted, restore_secrets, sc
 pub use section::*;
 pub use snapshot::FileSnapshot;
 pub use streams::{check_stream_name, key_expression, stream_key};
+pub use tls::{check_tls_kept, is_written};

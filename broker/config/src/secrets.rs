@@ -1,6 +1,7 @@
 //! Hiding the secrets in a document, and putting them back into one that was edited.
 
 mod pasted;
+mod request;
 mod shown;
 mod url;
 
@@ -8,6 +9,8 @@ use serde_json::Value;
 use wire_text::is_inline_pem;
 
 pub(crate) use self::pasted::pasted_masks;
+pub(crate) use self::request::masked_request;
+use self::request::without_path;
 pub use self::shown::{for_viewer, scrubbed};
 use self::url::masked_url;
 use crate::files::is_private_key_field;
@@ -97,10 +100,12 @@ pub(crate) fn masked(name: &str, text: &str, in_request: bool) -> Option<String>
     masked_content(&name.to_ascii_lowercase(), text)
 }
 
-/// Whether `text` is [`REDACTED`], or a URL with that in place of a credential.
+/// Whether `text` is [`REDACTED`], or a URL with that in place of a credential or of its path.
 #[must_use]
 pub fn is_masked(text: &str) -> bool {
-    text == REDACTED || text.contains(REDACTED) && masked_url(text).is_some()
+    let start = text.strip_suffix(REDACTED);
+    start.is_some_and(|it| it.is_empty() || it.ends_with('/'))
+        || text.contains(REDACTED) && masked_url(text).is_some()
 }
 
 /// `value` with [`REDACTED`] in place of its secrets.
@@ -149,13 +154,16 @@ pub fn restore_secrets(edited: &mut Value, former: &Value) {
             }
         }
         Value::String(text) if text == REDACTED && !former.is_null() => *edited = former.clone(),
-        Value::String(text)
-            if former.as_str().and_then(masked_url).as_deref() == Some(text.as_str()) =>
-        {
+        Value::String(text) if former.as_str().is_some_and(|url| stands_for(text, url)) => {
             *edited = former.clone();
         }
         Value::String(_) | Value::Number(_) | Value::Bool(_) | Value::Null => {}
     }
+}
+
+/// Whether `shown` is a masked form of `url`.
+fn stands_for(shown: &str, url: &str) -> bool {
+    masked_url(url).as_deref() == Some(shown) || without_path(url) == shown
 }
 
 pub(crate) fn has_redacted(value: &Value) -> bool {

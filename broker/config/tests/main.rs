@@ -12,4 +12,5 @@ mod reference;
 mod removed;
 mod secrets;
 mod settings;
+mod tls;
 mod warnings;

@@ -94,6 +94,7 @@ impl Settings for KafkaSettings {
 /// The connector of producers and consumers.
 pub(crate) struct Kafka {
     config: ClientConfig,
+    trust: Option<Trust>,
     metadata_timeout: Duration,
     health_check_topic: String,
     creates_topics: bool,
@@ -147,11 +148,13 @@ impl Connector for Kafka {
                 .set("sasl.username", &sasl.username)
                 .set("sasl.password", sasl.password.expose());
         }
-        if let Some(trust) = Trust::if_enabled(&settings.ssl)? {
-            configure_tls(&settings.ssl, &trust, &mut config)?;
+        let trust = Trust::if_enabled(&settings.ssl)?;
+        if let Some(trust) = &trust {
+            configure_tls(&settings.ssl, trust, &mut config)?;
         }
         Ok(Self {
             config,
+            trust,
             metadata_timeout: settings
                 .metadata_request_timeout
                 .0
@@ -162,6 +165,7 @@ impl Connector for Kafka {
     }
 
     async fn connect(&self, _: &Identity) -> Result<Session, String> {
+        self.trust.iter().try_for_each(Trust::check_not_emptied)?;
         Ok(Session {
             probe: Producer::new(self.config.clone()).await?,
             producers: Producers::default(),

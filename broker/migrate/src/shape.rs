@@ -189,10 +189,8 @@ pub fn nested_entry(kind: &str, flat: Value) -> Result<Value, ShapeError> {
     if section == "database" && ssl.contains_key("enable") {
         backend.insert("ssl".to_owned(), is_secure.into());
     }
-    backend.extend(
-        ssl.into_iter()
-            .filter(|(name, _)| TLS_FILES.contains(&name.as_str())),
-    );
+    let is_off = ssl.contains_key("enable") && !is_secure;
+    backend.extend(tls_files(ssl, is_off, &mut fields));
     let mut entry = Fields::new();
     for (name, value) in fields {
         let renamed = RENAMED.iter().find(|(flat, _)| *flat == name);
@@ -211,6 +209,19 @@ pub fn nested_entry(kind: &str, flat: Value) -> Result<Value, ShapeError> {
         }
     }
     Ok(entry.into())
+}
+
+/// The files in `ssl`. They would turn TLS on, so `is_off` drops those of an `http://` URL, and turns STARTTLS off.
+fn tls_files(mut ssl: Fields, is_off: bool, fields: &mut Fields) -> Fields {
+    ssl.retain(|name, _| TLS_FILES.contains(&name.as_str()));
+    let url = fields.get("url").or_else(|| fields.get("endpoint"));
+    let url = url.and_then(Value::as_str).unwrap_or_default();
+    if is_off && url.starts_with("http:") {
+        ssl.clear();
+    } else if is_off && url.starts_with("ldap:") && !ssl.is_empty() {
+        fields.entry("starttls").or_insert(Value::Bool(false));
+    }
+    ssl
 }
 
 /// Gives a new entry EMQX's defaults where scripts rely on them: bare digests in a database are SHA-256.

@@ -150,7 +150,7 @@ fn tls_keeps_its_restrictions() {
         psk_authentication { enable = true, init_file = "/keys" }"#;
     let folder = Folder::with(&[("etc/emqx.conf", text)]);
     folder.emqx(&[], None).unwrap().assert_has(&json!({
-        "listeners.ssl.default.ssl_options": {"alpn_protocols": ["*"], "verify": "verify_peer", "fail_if_no_peer_cert": false,
+        "listeners.ssl.default.ssl_options": {"alpn_protocols": ["*"], "verify": "verify_peer",
             "certfile": folder.name("etc/a.pem"), "keyfile": folder.name("etc/a.key"), "password_file": folder.name("etc/pw"),
             "cacertfile": folder.name("etc/certs/cacert.pem"), "versions": ["tlsv1.2"], "ciphers": ["ECDHE-RSA-AES256-GCM-SHA384", "AES128-SHA"]},
         "listeners.ssl.default.peer_cert_as_username": "cn",

@@ -372,3 +372,26 @@ fn an_optional_certificate_does_not_authenticate_every_name() {
         assert_eq!(result.is_ok(), is_required);
     }
 }
+
+#[test]
+fn tls_is_off_only_where_the_file_says_so() {
+    for (enable, expected) in [("", json!(true)), ("enable = false,", json!(null))] {
+        let result = emqx(&format!(
+            "authentication = [{{mechanism = password_based, backend = redis, redis_type = single, server = db,
+               cmd = \"HMGET u password_hash\", ssl {{ {enable} cacertfile = \"/ca\" }} }}]"
+        ));
+        let result = result.unwrap();
+        assert_eq!(result.at("authentication.0.database.ssl"), expected);
+        assert_eq!(result.notes.contains("turn TLS on"), enable.is_empty());
+    }
+}
+
+#[test]
+fn system_topics_stay_open_only_if_the_file_says_so() {
+    let rules = "{deny, all, publish, [\"a\"]}.";
+    let written = with_acl("authorization.no_match = allow", rules).unwrap();
+    assert!(written.text.contains("allow all subscribe $SYS/#"));
+    let silent = emqx("authorization.sources = []").unwrap();
+    assert!(!silent.text.contains("allow all subscribe $SYS/#"));
+    silent.assert_notes(&["differs: $SYS/:"]);
+}

@@ -61,7 +61,7 @@ impl Endpoint {
             "http" if ssl.enable => {
                 return Err(SettingError::new(
                     key,
-                    "must start with https:// if `ssl.enable` is set",
+                    "must start with https:// if `ssl.enable` is set, or is implied by `cacertfile` or `certfile`",
                 ));
             }
             // The client needs a configuration that it never uses. This one loads no CAs.

@@ -35,6 +35,7 @@ pub struct Dialer {
     pub options: ClientOptions,
     database: String,
     files: Arc<[File]>,
+    trust: Option<Trust>,
 }
 
 /// A client with its connection pool.
@@ -78,6 +79,7 @@ impl Dialer {
             options,
             database: servers.database.clone(),
             files: files.into(),
+            trust: servers.trust.clone(),
         })
     }
 
@@ -85,8 +87,9 @@ impl Dialer {
     ///
     /// # Errors
     ///
-    /// The driver refuses the options.
+    /// The driver refuses the options, or no server is trusted.
     pub fn open(&self) -> Result<Session, String> {
+        self.trust.iter().try_for_each(Trust::check_not_emptied)?;
         let client = Client::with_options(self.options.clone());
         let client = client.map_err(|error| error.kind.to_string())?;
         Ok(Session {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_values::{Pem, SettingError, Tls, Verify};
+use broker_values::{Pem, SettingError, Tls, Verify, is_empty_bundle};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -20,6 +20,8 @@ use self::verifier::Verifier;
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Trust {
     pub(crate) authorities: Vec<CertificateDer<'static>>,
+    /// Whether the configured CA bundle has been emptied.
+    is_emptied: bool,
     /// The client certificate for mutual TLS.
     pub(crate) identity: Option<Identity>,
     pub(crate) verify: Verify,
@@ -82,18 +84,19 @@ impl Trust {
         }
     }
 
-    /// Trusts the CAs in a PEM bundle.
+    /// Trusts the CAs in a PEM bundle. One that has been emptied trusts no server.
     ///
     /// # Errors
     ///
-    /// [`TrustError::Empty`] if it contains no certificate.
+    /// [`TrustError::Empty`] if it has other content, but no certificate.
     pub fn parse(pem: &str) -> Result<Self, TrustError> {
         let items = CertificateDer::pem_slice_iter(pem.as_bytes());
         let certificates: Vec<_> = items.filter_map(Result::ok).collect();
-        if certificates.is_empty() {
+        if certificates.is_empty() && !is_empty_bundle(pem) {
             Err(TrustError::Empty)
         } else {
             Ok(Self {
+                is_emptied: certificates.is_empty(),
                 authorities: certificates,
                 ..Self::default()
             })
@@ -130,8 +133,10 @@ impl Trust {
     /// A certificate, the key or the name is invalid. The error's key starts with `ssl.`.
     pub fn from_settings(ssl: &Tls) -> Result<Self, SettingError> {
         let bundle = ssl.cacertfile.as_ref();
+        let is_emptied = bundle.is_some_and(|it| is_empty_bundle(it.text()));
         let authorities = match bundle.map(|it| certificates("ssl.cacertfile", it)) {
             Some(Ok(authorities)) => authorities,
+            Some(Err(_)) if is_emptied => Vec::new(),
             Some(Err(error)) if ssl.verify == Verify::Peer => return Err(error),
             Some(Err(_)) | None => Self::system_roots().authorities,
         };
@@ -139,6 +144,7 @@ impl Trust {
         let name = name.map(ServerName::try_from).transpose();
         let trust = Self {
             authorities,
+            is_emptied,
             verify: ssl.verify,
             server_name: name.map_err(|it| SettingError::new("ssl.server_name_indication", it))?,
             identity: Identity::from_settings(ssl)?,
@@ -175,6 +181,18 @@ impl Trust {
             .read()
             .ok_or(rustls::Error::NoCertificatesPresented)?;
         builder.with_client_auth_cert(chain, key)
+    }
+
+    /// Checks that a server could be trusted. A driver that has CAs of its own must not connect otherwise.
+    ///
+    /// # Errors
+    ///
+    /// The CA bundle has been emptied.
+    pub fn check_not_emptied(&self) -> Result<(), String> {
+        if self.is_emptied && self.verify == Verify::Peer {
+            return Err("`cacertfile` has no certificate, so no server is trusted".to_owned());
+        }
+        Ok(())
     }
 
     /// The CA bundle as PEM, for drivers that set up TLS themselves.

@@ -287,6 +287,9 @@ impl Reload {
         let loaded = tokio::task::spawn_blocking(load).await?;
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         self.check_feature_level(&loaded.config)?;
+        let is_named = |key: &str| broker_config::is_written(&loaded.values, key);
+        broker_config::check_tls_kept(&self.config, &loaded, is_named)
+            .map_err(anyhow::Error::msg)?;
         let stream_warnings = self.check_streams(&loaded.config).await?;
         let (overrides, warnings) = (loaded.overrides.clone(), loaded.warnings.clone());
         let mut report = Box::pin(self.apply(loaded, None, Reread::Always, control)).await?;

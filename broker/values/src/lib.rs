@@ -17,3 +17,4 @@ pub use error::SettingError;
 pub use quantity::{ByteCount, Interval};
 pub use secret::{REDACTED, Secret};
 pub use tls::{Pem, Tls, Verify};
+pub use wire_text::is_empty_bundle;

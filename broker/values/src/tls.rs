@@ -10,9 +10,9 @@ use crate::secret::{REDACTED, read_file};
 
 /// TLS settings.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default, deny_unknown_fields, from = "WrittenTls")]
 pub struct Tls {
-    /// Enable TLS.
+    /// Enable TLS. Unless this is set, `cacertfile` or `certfile` turns it on.
     pub enable: bool,
     /// Verify the server's certificate and name (`verify_peer`), or accept any (`verify_none`).
     pub verify: Verify,
@@ -24,6 +24,32 @@ pub struct Tls {
     pub keyfile: Option<Pem>,
     /// The name to verify in the server's certificate, if it is not the host name.
     pub server_name_indication: Option<String>,
+}
+
+/// [`Tls`] as it is written, where `enable` may be left out.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields, expecting = "struct Tls")]
+struct WrittenTls {
+    enable: Option<bool>,
+    verify: Verify,
+    cacertfile: Option<Pem>,
+    certfile: Option<Pem>,
+    keyfile: Option<Pem>,
+    server_name_indication: Option<String>,
+}
+
+impl From<WrittenTls> for Tls {
+    fn from(written: WrittenTls) -> Self {
+        let has_files = written.cacertfile.is_some() || written.certfile.is_some();
+        Self {
+            enable: written.enable.unwrap_or(has_files),
+            verify: written.verify,
+            cacertfile: written.cacertfile,
+            certfile: written.certfile,
+            keyfile: written.keyfile,
+            server_name_indication: written.server_name_indication,
+        }
+    }
 }
 
 /// Server certificate verification.

@@ -46,6 +46,10 @@ impl ClientPolicy {
         let (mut certificates, mut trusted) = (Vec::new(), TrustStore::default());
         for path in &authorities.roots {
             let bytes = read(&mut hash, 1, path)?;
+            // Removing the last certificate from a bundle must revoke it like any other.
+            if wire_text::is_empty_bundle(&wire_text::decode_lossy(&bytes)) {
+                continue;
+            }
             for root in files::sections::<CertificateDer<'static>>(path, &bytes, CERTIFICATE)? {
                 let may_issue = trusted
                     .add(&root)

@@ -12,5 +12,5 @@ mod time;
 
 pub use decode::{DecodeError, Encoding, decode, decode_lossy};
 pub use lines::{comment_starts, lines};
-pub use pem::is_inline_pem;
+pub use pem::{is_empty_bundle, is_inline_pem};
 pub use time::WrittenTime;

@@ -22,6 +22,13 @@ pub fn is_inline_pem(value: &str) -> bool {
             .any(|mark| value.contains(mark))
 }
 
+/// Whether a PEM bundle has been emptied: it has only blank lines and `#` comments.
+#[must_use]
+pub fn is_empty_bundle(text: &str) -> bool {
+    let mut lines = text.lines().map(str::trim);
+    lines.all(|line| line.is_empty() || line.starts_with('#'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,6 +1,6 @@
 //! Which denied subscriptions are granted, with their messages authorized at delivery.
 
-use shard_engine::{AclAction, Permission, Principal};
+use shard_engine::{Access as _, AclAction, Permission, Principal};
 
 use super::{Policy, Source};
 use crate::acl::Effect;
@@ -25,6 +25,10 @@ impl Policy {
         action: &AclAction<'_>,
     ) -> bool {
         let is_backend = |source: &Source| matches!(source, Source::Backend(_));
+        // Shards do not filter deliveries under a policy without rules.
+        if self.permits_all() {
+            return false;
+        }
         match self.settings.filtering {
             Filtering::Off => false,
             Filtering::All if !self.settings.sources.iter().any(is_backend) => true,
@@ -57,6 +61,6 @@ impl Policy {
                     .decide_ignoring_exceptions(principal, action),
                 Source::Rules(rules) => rules.decide_ignoring_exceptions(principal, action),
             });
-        effect.unwrap_or(self.settings.no_match) == Effect::Allow
+        effect.unwrap_or_else(|| self.unmatched_effect(principal, action)) == Effect::Allow
     }
 }

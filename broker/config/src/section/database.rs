@@ -36,7 +36,7 @@ section! {
         collection: String = "",
         /// For `MongoDB`: the query filter. Placeholders such as `${username}` may occur in values, and are always substituted as strings.
         filter: Filter = r#"{"username":"${username}"}"#,
-        /// Connect with TLS.
+        /// Connect with TLS. Unless this is set, `cacertfile` or `certfile` turns it on.
         ssl: bool = "false",
         /// CA bundle (PEM) used to verify the server. Empty: the system's CAs. `MongoDB` trusts the system's CAs in addition.
         cacertfile: String = "",

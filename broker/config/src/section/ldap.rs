@@ -8,7 +8,8 @@ section! {
     pub struct LdapConfig {
         /// URL of the LDAP server: `ldap://host:389`, or `ldaps://host:636` for TLS.
         url: String = "ldap://127.0.0.1:389",
-        /// Upgrade an `ldap://` connection with STARTTLS before sending any request.
+        /// Upgrade an `ldap://` connection with STARTTLS before sending any request. Unless this is set, `cacertfile` or `certfile`
+        /// turns it on.
         starttls: bool = "false",
         /// CA bundle (PEM) used to verify the server. Empty: the system's CAs.
         cacertfile: String = "",

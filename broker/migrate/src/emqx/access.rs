@@ -36,6 +36,8 @@ allow all
 
 const NO_MATCH: &str = "not set, so what no rule matches is denied, as in EMQX 6. EMQX 5 allows it: for that, write `allow`";
 
+const SYSTEM_TOPICS: &str = "no rule is about it, so only local clients may read it";
+
 const FILTERED: &str = "a wider subscription does not receive the topics that a rule denies. It is refused if it is \
     shared, if a backend comes before the rule that allows it, or with an authorization hook";
 
@@ -73,7 +75,14 @@ pub(super) fn translate(
         draft.note(&section.key("no_match"), NO_MATCH);
     }
     let sources = acl.sources.iter().map(|it| it.entry.settings.clone());
-    let sources: Vec<_> = sources.collect();
+    let mut sources: Vec<_> = sources.collect();
+    if allows && acl.leaves_system_topics_open() {
+        if has_no_match {
+            sources.push(json!({"type": "file", "rules": "allow all subscribe $SYS/#"}));
+        } else {
+            draft.differs("$SYS/", SYSTEM_TOPICS);
+        }
+    }
     draft.set("authorization.sources", sources, "authorization.sources");
     draft.set(
         "authorization.filter_subscriptions",

@@ -78,6 +78,15 @@ impl Acl {
         !self.sources.iter().any(|it| it.has_rule(is_catch_all))
     }
 
+    /// Whether a subscription below `$SYS/` can reach `no_match`.
+    pub(super) fn leaves_system_topics_open(&self) -> bool {
+        let decides = |rule: &AclRule| {
+            let mut topics = rule.topics.iter().map(ToString::to_string);
+            rule.conditions.is_empty() && rule.actions.subscribe && topics.any(|it| it == "$SYS/#")
+        };
+        self.needs_no_match() && !self.sources.iter().any(|it| it.has_rule(decides))
+    }
+
     /// Whether a request can reach unknown rules, one that satisfies `predicate`, or a `no_match` of `effect`.
     fn can_reach(
         &self,

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::expression;
 use super::load::Paths;
 use super::syntax::read;
+use super::tls::has_client_tls;
 use crate::draft::Draft;
 use crate::section::{Fields, Section, flag, text};
 use crate::shape::{IGNORED, TLS_FILES, add_entry_defaults, nested_entry};
@@ -104,9 +105,7 @@ pub(super) fn translate(
 
 fn tls(entry: &mut Section, draft: &mut Draft) {
     let mut ssl = entry.take_section("ssl");
-    let mut urls = ["endpoint", "url"].into_iter();
-    let is_https = urls.any(|name| text(entry.get(name)).starts_with("https:"));
-    if ssl.take_flag("enable") != Some(true) && !is_https {
+    if !has_client_tls(entry, &mut ssl, draft) {
         return;
     }
     let mut kept = json!({"enable": true});

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use self::hosted_kafka::{CONFLUENT, EVENT_HUBS, Producers};
 use super::early_bridge;
+use super::tls::has_client_tls;
 use crate::draft::Draft;
 use crate::section::{Fields, Section, flag, text};
 use crate::table::{NO_SETTING, ONLY_TUNING, refuse_rest};
@@ -320,8 +321,7 @@ fn static_client_ids(connector: &mut Section, draft: &mut Draft) {
 /// Reduces `ssl` to the keys that Skein has.
 pub(super) fn tls(part: &mut Section, draft: &mut Draft) {
     let mut ssl = part.take_section("ssl");
-    let is_https = text(part.get("url")).starts_with("https:");
-    if ssl.take_flag("enable") != Some(true) && !is_https {
+    if !has_client_tls(part, &mut ssl, draft) {
         return;
     }
     let mut kept = json!({"enable": true});

@@ -196,9 +196,9 @@ impl Listeners<'_> {
         let key = listener.name();
         listener.rename("enabled", "enable");
         let mut has_certificates = false;
-        let requires_certificate = ["dtls_options", "ssl_options"]
+        let is_certificate_optional = ["dtls_options", "ssl_options"]
             .into_iter()
-            .any(|it| flag(&listener.get(it)["fail_if_no_peer_cert"]) == Some(true));
+            .any(|it| flag(&listener.get(it)["fail_if_no_peer_cert"]) == Some(false));
         let is_secure = ["dtls", "quic", "ssl", "wss"].contains(&kind);
         if listener.is_enabled() && is_secure {
             match tls::translate(kind, &mut listener, &mut self.psk, self.paths, draft) {
@@ -252,7 +252,7 @@ impl Listeners<'_> {
             gateway,
             enable_authn,
             certificate_names,
-            requires_certificate,
+            requires_certificate: has_certificates && !is_certificate_optional,
             chain,
         });
     }

@@ -1,4 +1,4 @@
-//! The TLS settings of EMQX's listeners.
+//! The TLS settings of EMQX's listeners and clients.
 
 use std::path::Path;
 
@@ -93,7 +93,10 @@ pub(super) fn translate(
             "cacertfile",
             paths.resolve("${EMQX_ETC_DIR}/certs/cacert.pem"),
         );
-        tls.set_default("fail_if_no_peer_cert", false);
+        if !tls.has("fail_if_no_peer_cert") {
+            let how = "not set, so a client without a certificate is refused; EMQX admits it: for that, write `false`";
+            draft.differs(&tls.key("fail_if_no_peer_cert"), how);
+        }
     } else {
         let names = "cacertfile depth fail_if_no_peer_cert";
         draft.drop_keys(&mut tls, names, "client certificates are not verified");
@@ -120,6 +123,26 @@ pub(super) fn translate(
     tls.set_default("ocsp", ocsp.fields);
     apply(TLS, &tls, &tls.name(), draft);
     Some(verifies)
+}
+
+/// Whether `client`, a backend or a connector, connects with TLS. Takes `enable` out of its `ssl`.
+pub(super) fn has_client_tls(client: &Section, ssl: &mut Section, draft: &mut Draft) -> bool {
+    let has_scheme = |scheme: &str| {
+        let mut urls = ["endpoint", "url"].into_iter();
+        urls.any(|name| text(client.get(name)).starts_with(scheme))
+    };
+    let enable = ssl.take_flag("enable");
+    if enable == Some(true) || has_scheme("https:") {
+        return true;
+    }
+    let mut files = ["cacertfile", "certfile"].into_iter();
+    let has_files = files.any(|name| !text(ssl.get(name)).is_empty());
+    let is_implied = enable.is_none() && has_files && !has_scheme("http:");
+    if is_implied {
+        let how = "not set, so the certificate files turn TLS on; EMQX connects without it: for that, write `false`";
+        draft.differs(&ssl.key("enable"), how);
+    }
+    is_implied
 }
 
 /// Completes the server's certificate and key. False if it has only EMQX's default, and that is missing.

@@ -22,6 +22,9 @@ pub(super) fn translate(listeners: &[ListenerAuth], draft: &mut Draft) {
     }
     let files: BTreeSet<_> = listeners.iter().map(|it| it.acl_file.as_deref()).collect();
     if files.iter().all(Option::is_none) {
+        let how =
+            "without `acl_file`, only local clients may read it: remote ones need an ACL rule";
+        draft.differs("$SYS/", how);
         return;
     }
     let mut sources = Vec::new();

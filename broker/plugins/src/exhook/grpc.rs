@@ -73,7 +73,7 @@ impl Endpoint {
         let origin = url.trim_end_matches('/').to_owned();
         let (is_tls, authority) = match origin.split_once("://") {
             Some(("http", _)) if ssl.enable => {
-                return Err("url: must start with https:// if `ssl.enable` is set".to_owned());
+                return Err("url: must start with https:// if `ssl.enable` is set, or is implied by `cacertfile` or `certfile`".to_owned());
             }
             Some(("http", authority)) => (false, authority),
             Some(("https", authority)) => (true, authority),

@@ -71,8 +71,7 @@ pub(super) fn warnings(request: &ConfigChange, loaded: &Loaded) -> Vec<String> {
         .collect()
 }
 
-/// Names the run-time values of listeners that are lost because `request` sets an object without them. Their defaults may be
-/// less safe, as that of `ssl_options.verify` is.
+/// Names the run-time values of listeners that are lost because `request` sets an object without them.
 pub(super) fn describe_dropped(
     before: &Changes,
     after: &Changes,

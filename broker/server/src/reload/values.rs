@@ -115,6 +115,21 @@ impl Reload {
         Ok(())
     }
 
+    /// Refuses a request that turns off TLS or certificate verification with a key that it neither sets nor resets.
+    fn check_tls_kept(&self, request: &ConfigChange, loaded: &Loaded) -> anyhow::Result<()> {
+        // Without a request, the node follows what the cluster has committed.
+        if request.values.is_empty() && request.restores.is_none() {
+            return Ok(());
+        }
+        let is_named = |key: &str| {
+            let values = request.values.iter();
+            let set = values.filter_map(|(name, it)| Some((name.as_str(), it.as_deref()?)));
+            let mut names = request.values.keys().filter_map(|it| Changes::key(it));
+            names.any(|name| name == key) || broker_config::is_written(&Effective::set_by(set), key)
+        };
+        broker_config::check_tls_kept(&self.config, loaded, is_named).map_err(anyhow::Error::msg)
+    }
+
     /// Changes the node's own values atomically, or only validates a dry run.
     pub(super) async fn change_values(
         &mut self,
@@ -368,6 +383,7 @@ impl Reload {
         changes::check_not_overridden(request, &loaded.values)?;
         self.check_feature_level(&loaded.config)?;
         self.check_new_keys(request)?;
+        self.check_tls_kept(request, &loaded)?;
         protection::check_confirmed(request, &self.config, &loaded.config)?;
         let data_dir = Path::new(&self.config.node.data_dir);
         logging::check_change(&self.config.log, &loaded.config.log, data_dir)?;

@@ -156,7 +156,7 @@ pub trait Access: AclRules {
     /// The reason code with which to disconnect a connected client, or `None` if it may stay.
     fn disconnect_reason(&self, principal: &Principal<'_>, now: UnixMillis) -> Option<ReasonCode>;
 
-    /// Whether [`AclRules::permit`] always allows, so that the check can be skipped.
+    /// Whether [`AclRules::permit`] allows everything but subscriptions below `$SYS/`, so that other checks can be skipped.
     fn permits_all(&self) -> bool;
 
     /// Whether a subscription that [`AclRules::permit`] denies is granted nevertheless. The client then receives only the

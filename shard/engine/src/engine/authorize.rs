@@ -136,10 +136,13 @@ impl AclHandler<'_> {
         subscribe: &Subscribe<'_>,
         out: &mut Outputs,
     ) -> (Authorization, DecisionCounts) {
-        if !self.clients.authorizer.is_restricted() {
+        let requests = subscribe.requests.iter();
+        // A prefix such as `$share/g/` may come before it.
+        if !self.clients.authorizer.is_restricted()
+            && !requests.clone().any(|it| it.filter.contains("$SYS"))
+        {
             return (Authorization::ALL, DecisionCounts::default());
         }
-        let requests = subscribe.requests.iter();
         let named: Vec<_> = requests
             .map(|request| {
                 let action = RewriteAction::Subscribe;

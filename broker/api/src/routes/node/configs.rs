@@ -243,11 +243,11 @@ pub(crate) fn report(changed: Result<String, String>) -> Result<Json<ConfigRepor
 }
 
 /// Masks an effective value for the caller. Only an administrator with the scope `system` sees the
-/// headers, bodies and URL queries of outgoing requests, apart from their secrets.
+/// bodies and URL queries of outgoing requests, apart from their secrets.
 fn visible(context: &Context, value: &Effective) -> Effective {
     let caller = &context.caller;
     if caller.role == Role::Administrator && caller.scopes.contains(Scope::System) {
-        value.clone()
+        value.masked()
     } else {
         value.for_viewer()
     }

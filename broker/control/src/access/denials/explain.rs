@@ -1,6 +1,6 @@
 //! Human-readable explanations of denials.
 
-use broker_access::{AclRule, DecisionReason, Progress, RuleScope};
+use broker_access::{AclRule, DecisionReason, Progress, RuleScope, needs_rule};
 use shard_engine::{
     AclRequest, ClientAttributes, CredentialKind, Credentials, Denial, DeniedAction, DenyReason,
     OwnedPrincipal,
@@ -206,6 +206,9 @@ pub(crate) fn deciding_rule(
         }
         DecisionReason::NoMatch if access.hooks.as_ref().is_some_and(|it| it.authorizes()) => {
             "no ACL rule matches, and no plugin or ExHook server allows it".to_owned()
+        }
+        DecisionReason::NoMatch if needs_rule(&principal.principal(), &request.intent()) => {
+            "no rule allows it, and a remote client needs one to read `$SYS/`".to_owned()
         }
         DecisionReason::NoMatch => "no rule allows it (`authorization.no_match`)".to_owned(),
         DecisionReason::ClientRule => {

@@ -1,6 +1,6 @@
 //! Evaluating the ACL for a client that need not exist.
 
-use broker_access::DecisionReason;
+use broker_access::{DecisionReason, needs_rule};
 use shard_engine::{AclRequest, AclRules as _, OwnedPrincipal, Permission};
 
 use super::BrokerHandle;
@@ -27,6 +27,9 @@ impl BrokerHandle {
         }
         let (permission, is_matched) = policy.evaluate(&client.principal(), &request.intent());
         let reason = match policy.reason(&client.principal(), &request.intent()) {
+            DecisionReason::NoMatch if needs_rule(&client.principal(), &request.intent()) => {
+                deciding_rule(&access, client, request)
+            }
             DecisionReason::NoMatch if is_matched => "no ACL source is enabled".to_owned(),
             DecisionReason::NoMatch => "no rule matches (`authorization.no_match`)".to_owned(),
             DecisionReason::Backend(backend) => {

@@ -175,7 +175,7 @@ impl RecheckHandler<'_> {
             };
             return Some((denied, RecheckAction::Disconnect(connection_key, reason)));
         }
-        if !authorizer.is_restricted() {
+        if !authorizer.is_restricted() && self.router.counts().system == 0 {
             return None;
         }
         let RecheckVerdict {

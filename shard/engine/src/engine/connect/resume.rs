@@ -87,7 +87,9 @@ impl ResumeHandler<'_> {
     ) -> Option<ResumeVerdict> {
         let mut checked = ResumeVerdict::default();
         let mount = self.clients.identity(key, connect, (client, granted)).mount;
-        if mount.is_empty() && !self.clients.authorizer.is_restricted() {
+        let is_restricted =
+            self.clients.authorizer.is_restricted() || self.router.counts().system > 0;
+        if mount.is_empty() && !is_restricted {
             return Some(checked);
         }
         let principal = self
@@ -125,7 +127,7 @@ impl ResumeHandler<'_> {
                 .denied_source(&principal, target, subscription.qos);
             let permission = if let Some((_, denied)) = denial {
                 denied
-            } else if self.clients.authorizer.is_restricted() {
+            } else if is_restricted {
                 self.clients.authorizer.policy().permit(&principal, &action)
             } else {
                 Permission::Allow

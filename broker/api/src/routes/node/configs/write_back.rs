@@ -88,7 +88,8 @@ impl Shown {
             if edited.get(section).is_none() {
                 continue;
             }
-            let value = ConfigValue::from(row).value;
+            let row = row.masked();
+            let value = ConfigValue::from(&row).value;
             if value.as_object().is_some_and(|it| !it.is_empty()) {
                 shown.documents.insert(row.path.clone());
             }
