@@ -305,6 +305,12 @@ pub enum DataCommand {
         #[command(flatten)]
         folder: DataFolder,
     },
+    /// Confirm that a running copy of a backup is the real broker. All its nodes restart, and then connect to outside systems
+    Confirm {
+        /// The target broker.
+        #[command(flatten)]
+        broker: BrokerArguments,
+    },
     /// Export all data to an archive; exit code 1 if damaged data was skipped, 2 if no archive was written
     Export {
         /// The data directory.

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Map, Value, json};
 use store_model::Family;
 
-use self::backup::backup;
+use self::backup::{backup, confirm};
 use self::check::data_check;
 use self::checkpoint::data_checkpoint;
 use self::emqx::import_emqx;
@@ -48,6 +48,9 @@ pub fn data(
             (*json, data_checkpoint(name, api, environment, *json, out))
         }
         DataCommand::Check { folder } => (folder.json, data_check(folder, out)),
+        DataCommand::Confirm { broker } => {
+            return outcome(confirm(broker, environment, out), errors);
+        }
         DataCommand::Export { folder, to } => (folder.json, data_export(folder, to, out)),
         DataCommand::Import(import) => {
             let json = import.broker.json;
@@ -62,10 +65,7 @@ pub fn data(
                 return outcome(done, errors);
             };
             let folder = DataFolder { data_dir, json };
-            (
-                json,
-                data_import(&folder, &import.from, import.replace, out),
-            )
+            (json, data_import(&folder, import, environment, out))
         }
         DataCommand::Repair { folder, to } => (folder.json, data_repair(folder, to, out)),
     };

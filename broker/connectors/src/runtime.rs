@@ -160,7 +160,9 @@ impl Bridges {
         core::mem::forget(runtime);
     }
 
+    /// The runtime, without which nothing connects.
     fn handle(&self) -> Result<Handle, String> {
+        broker_net::check_outbound()?;
         let mut slot = lock(&self.runtime);
         if let Some(runtime) = &*slot {
             return Ok(runtime.handle().clone());

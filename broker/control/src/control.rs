@@ -363,6 +363,11 @@ impl Control {
         }
     }
 
+    /// Waits until an operator has confirmed that this copy is the real broker, and has been answered.
+    pub async fn until_confirmed(&self) {
+        self.shared.archives.confirmation.until_answered().await;
+    }
+
     /// Makes sure that the other nodes can change the configuration without this one. Takes up to 6 seconds.
     pub async fn hand_over(&self) {
         if let Some(cluster) = self.shared.cluster.get() {

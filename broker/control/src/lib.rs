@@ -43,8 +43,8 @@ pub use admin::{
 };
 pub use admin::{OfflineSession, Removal, SessionCounts, Sessions, Sightings};
 pub use backup::{
-    Archive, ArchiveError, Checkpoint, CheckpointError, Checkpoints, PendingRestore,
-    restore_scheduled_archive,
+    Archive, ArchiveError, Checkpoint, CheckpointError, Checkpoints, PendingRestore, RestartDelay,
+    RestorePlanner, restore_scheduled_archive,
 };
 pub use broker_consensus::Values;
 pub use clock::wall_time;
@@ -72,6 +72,6 @@ pub use shards::{
     ShardMetrics, Snapshot, TraceEvents, TraceSender,
 };
 pub use store_rocks::{
-    CLUSTER_STATE, DamagedStore, REPEATED_DAMAGE, damage_found_at, prepare_to_join,
+    CLUSTER_STATE, DamagedStore, REPEATED_DAMAGE, damage_found_at, is_unconfirmed, prepare_to_join,
 };
 pub use sync::{locked, read_locked, write_locked};

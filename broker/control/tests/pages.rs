@@ -58,6 +58,7 @@ fn snapshot() -> Snapshot {
     let started = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
     Snapshot {
         restore: None,
+        unconfirmed: None,
         usage: Vec::new(),
         queued_for_bridges: 0,
         not_ready: None,

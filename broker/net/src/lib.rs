@@ -19,9 +19,11 @@ pub mod postgresql;
 pub mod redis;
 
 mod describe;
+mod hold;
 mod server;
 mod trust;
 
 pub use describe::describe;
+pub use hold::{check_outbound, hold_outbound};
 pub use server::{Login, SqlServer};
 pub use trust::{Trust, TrustError};

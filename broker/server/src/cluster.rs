@@ -91,6 +91,13 @@ pub(crate) async fn prepare(
     }))
 }
 
+/// The name of the cluster. Unconfirmed copies have another one, so that they join each other and never the original.
+fn name(config: &Config) -> String {
+    let is_copy = broker_net::check_outbound().is_err();
+    let suffix = if is_copy { " (copy)" } else { "" };
+    format!("{}{suffix}", config.cluster.name)
+}
+
 fn replication(config: &Config) -> ReplicatedMode {
     ReplicatedMode {
         partitions: config.cluster.partitions.chosen(),
@@ -223,7 +230,7 @@ impl Membership {
         control: &Control,
     ) -> anyhow::Result<()> {
         let start = ClusterStart {
-            cluster: config.cluster.name.as_str().into(),
+            cluster: name(config).into(),
             name: config.node.name.as_str().into(),
             node: self.identity.node,
             run: self.identity.run,

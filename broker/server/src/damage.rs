@@ -4,7 +4,6 @@
 //! whether other nodes can replace its data, it deletes or keeps the store, and starts again.
 
 use core::convert::Infallible;
-use core::fmt;
 use std::path::Path;
 
 use anyhow::{Context as _, anyhow};
@@ -15,17 +14,7 @@ use tokio::task::spawn_blocking;
 use tracing::info;
 
 use crate::cluster::{MAP_ID, Membership};
-use crate::service;
-
-/// The error with which a run ends once the next one can use the store.
-#[derive(Debug)]
-pub(crate) struct Restart;
-
-impl fmt::Display for Restart {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the repair of the damaged store continues at the next start")
-    }
-}
+use crate::service::{self, Restart};
 
 /// The store of a cluster node, if it is damaged.
 ///
@@ -70,5 +59,7 @@ pub(crate) async fn serve_or_resolve(
     };
     let resolved = spawn_blocking(move || store.resolve(have_copies)).await?;
     resolved.context("`node.data_dir`")?;
-    Err(anyhow!(Restart))
+    Err(anyhow!(Restart(
+        "the repair of the damaged store continues at the next start"
+    )))
 }

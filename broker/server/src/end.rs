@@ -66,6 +66,23 @@ impl Shutdown<'_> {
         }
     }
 
+    /// Shuts down a copy that was confirmed, and asks for the restart that ends its hold.
+    pub(crate) async fn after_confirmation(
+        self,
+        control: &Control,
+        integration: &Integration,
+    ) -> anyhow::Result<()> {
+        info!(
+            code = "copy_confirmed",
+            "This copy is confirmed as the real broker, and restarts"
+        );
+        prepare_shutdown(control, integration).await;
+        control.stop_sampling();
+        self.execute(control).await?;
+        let reason = "the confirmed copy connects to outside systems at its next start";
+        Err(anyhow!(service::Restart(reason)))
+    }
+
     /// Shuts down, and returns the error to exit with. After a failed fsync the kernel may have dropped the pages, so
     /// only the recovery at the next start brings memory and disk into agreement.
     pub(crate) async fn after_disk_failure(

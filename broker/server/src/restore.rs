@@ -3,8 +3,10 @@
 use std::path::Path;
 use std::{fs, io};
 
-use broker_config::{CHANGES_FILE, Changes, Config, Scope};
-use broker_control::{ConfigChange, NodeHistory, write_private};
+use broker_config::{
+    CHANGES_FILE, Changes, Config, FileSnapshot, PresentSettings, RestoreMode, RestorePlan, Scope,
+};
+use broker_control::{ConfigChange, NodeHistory, PendingRestore, RestorePlanner, write_private};
 use jiff::Timestamp;
 use tracing::{error, info, warn};
 
@@ -14,7 +16,8 @@ use crate::{cluster, environment, start_check};
 pub(crate) fn restore(file: Option<&Path>, config: &Config) -> bool {
     let data_dir = Path::new(&config.node.data_dir);
     let before = read_changes(data_dir);
-    let merging = |archived: &[u8]| merge(file, config, &before, archived);
+    let merging =
+        |archived: Option<&[u8]>, restore: &PendingRestore| merge(file, config, archived, restore);
     if !broker_control::restore_scheduled_archive(data_dir, merging) {
         return false;
     }
@@ -36,6 +39,21 @@ pub(crate) fn restore(file: Option<&Path>, config: &Config) -> bool {
     true
 }
 
+/// Keeps this process away from outside systems if its data directory is an unconfirmed copy.
+pub(crate) fn hold_if_unconfirmed(data_dir: &Path) {
+    if broker_control::is_unconfirmed(data_dir) {
+        broker_net::hold_outbound();
+    }
+}
+
+/// Tells the API what a restore would do if the broker restarted now.
+pub(crate) fn planner(file: Option<&Path>, config: &Config) -> RestorePlanner {
+    let (file, config) = (file.map(Path::to_owned), config.clone());
+    Box::new(move |archived, restore| {
+        plan(file.as_deref(), &config, archived, restore).map(|it| it.0)
+    })
+}
+
 /// The stored run-time changes; empty if there are none.
 fn read_changes(data_dir: &Path) -> Changes {
     let text = fs::read_to_string(data_dir.join(CHANGES_FILE)).unwrap_or_default();
@@ -46,19 +64,33 @@ fn read_changes(data_dir: &Path) -> Changes {
 fn merge(
     file: Option<&Path>,
     config: &Config,
-    present: &Changes,
-    archived: &[u8],
+    archived: Option<&[u8]>,
+    restore: &PendingRestore,
 ) -> io::Result<()> {
-    match merged(file, present, archived, is_member(config)) {
-        Ok(merged) => write_changes(config, present, &merged),
+    let checked = plan(file, config, archived, restore).and_then(|(plan, restored)| {
+        start_check::check(&restored, &[])
+            .pop()
+            .map_or(Ok(plan), Err)
+    });
+    let plan = match checked {
+        Ok(plan) => plan,
         Err(reason) => {
             error!(
                 code = "settings_not_restored",
                 reason, "The settings of an archive can't be merged; the present ones stay"
             );
-            Ok(())
+            return Ok(());
         }
+    };
+    if !plan.kept.is_empty() {
+        let keys = plan.kept.join(", ");
+        info!(
+            code = "settings_kept",
+            keys, "A restore has kept the present values of these settings"
+        );
     }
+    let present = read_changes(Path::new(&config.node.data_dir));
+    write_changes(config, &present, &plan.changes)
 }
 
 /// Whether the node has been a member of a cluster, and still is.
@@ -87,32 +119,36 @@ fn write_changes(config: &Config, present: &Changes, new: &Changes) -> io::Resul
     NodeHistory::read(data_dir, &before).record(&change, &config.node.name, &after)
 }
 
-/// The merged settings, or why they are invalid.
-fn merged(
+/// What a restore does to the settings, and the configuration after it; or why that is invalid.
+fn plan(
     file: Option<&Path>,
-    present: &Changes,
-    archived: &[u8],
-    is_member: bool,
-) -> Result<Changes, String> {
-    let archived = str::from_utf8(archived).ok().and_then(Changes::parse);
+    config: &Config,
+    archived: Option<&[u8]>,
+    restore: &PendingRestore,
+) -> Result<(RestorePlan, Config), String> {
+    let archived = str::from_utf8(archived.unwrap_or(b"{}")).ok();
+    let archived = archived.and_then(Changes::parse);
     let archived = archived.ok_or("its `changes.json` is damaged")?;
-    let mut taken = archived.clone();
-    // Skip archived values of this node's cluster, whose replicated configuration is newer.
-    let mut scopes = present.0.values().map(|change| change.scope);
-    let shared = scopes.find(|scope| is_member && matches!(scope, Scope::Cluster(_)));
-    taken.0.retain(|_, change| Some(change.scope) != shared);
-    let merged = present.merged_with(&taken);
-    let loaded = broker_config::load_changed(file, &merged, environment());
-    let loaded = loaded.map_err(|error| error.to_string())?;
-    if let Some(problem) = start_check::check(&loaded.config, &[]).pop() {
-        return Err(problem);
-    }
-    let keys = archived.keys_not_in(&merged).join(", ");
-    if !keys.is_empty() {
-        warn!(
-            code = "settings_kept",
-            keys, "A restore has kept the present values of these settings"
-        );
-    }
-    Ok(merged)
+    let data_dir = Path::new(&config.node.data_dir);
+    let has_changes = data_dir.join(CHANGES_FILE).exists();
+    let present = has_changes.then(|| read_changes(data_dir));
+    let mode = RestoreMode {
+        present: if restore.replace {
+            PresentSettings::Replace
+        } else {
+            PresentSettings::Merge
+        },
+        include_access: restore.include_access,
+        is_member: is_member(config),
+    };
+    let written = FileSnapshot::of(file, environment()).map_err(|error| error.to_string())?;
+    let plan = RestorePlan::new(
+        Some(&written),
+        present.as_ref(),
+        &archived,
+        mode,
+        environment(),
+    );
+    let loaded = broker_config::load_snapshot(&written, &plan.changes, environment());
+    Ok((plan, loaded.map_err(|error| error.to_string())?.config))
 }

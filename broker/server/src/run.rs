@@ -59,7 +59,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<Outcome> {
     let is_due = found_at().is_some_and(|at| Some(at) != before)
         || outcome
             .as_ref()
-            .is_err_and(anyhow::Error::is::<damage::Restart>);
+            .is_err_and(anyhow::Error::is::<service::Restart>);
     if is_due && !Signals::has_arrived() {
         service::restart();
     }
@@ -83,15 +83,17 @@ fn run_loaded(
     let config = &loaded.config;
     let mut cores = cores::assign_here(config)?;
     data_dir::prepare(&config.node.data_dir)?;
+    let data_dir = Path::new(&config.node.data_dir);
+    crate::restore::hold_if_unconfirmed(data_dir);
     // The guards flush the log when this function returns.
     let (tap, _export_guard) = telemetry::log_tap(config)?.unzip();
-    let data_dir = Path::new(&config.node.data_dir);
     let (log_levels, _file_guard) = logging::start(&config.log, data_dir, tap)?;
     // A restored archive may contain settings, so load the configuration again.
     let restored = crate::restore::restore(file, config)
         .then(load)
         .transpose()?;
     if let Some(restored) = &restored {
+        crate::restore::hold_if_unconfirmed(data_dir);
         cores = cores::assign_here(&restored.config)?;
         let log = &restored.config.log;
         logging::set_outputs(log, data_dir)?;
@@ -112,7 +114,7 @@ fn run_loaded(
     let is_json = log.format == LogFormat::Json;
     match ended {
         Ok(()) => Ok(Outcome::Done),
-        Err(error) if error.is::<damage::Restart>() => Err(error),
+        Err(error) if error.is::<service::Restart>() => Err(error),
         Err(error) => {
             if is_json || log.file.enable {
                 let reason = format!("{error:#}");
@@ -198,11 +200,7 @@ async fn serve(
     let security = (access, api_keys, certificates);
     let running = (listeners, engine, integration.clone());
     let reload = Reload::new(file, loaded, security, running);
-    control.set_config(loaded.values.clone());
-    control.set_overrides(loaded.overrides.clone());
-    // Requests run on this thread, so the integration gets the broker's handle before the first one.
-    control.serve_api();
-    integration.start(control.broker()).await;
+    serve_api(loaded, file, &control, &integration).await;
     tokio::select! {
         never = reload.run(&control, &mut hangups, &mut reloads) => never,
         Err(error) = damage::serve_or_resolve(config, &control, damaged) => Err(halt(&stop, ended, error).await),
@@ -214,6 +212,10 @@ async fn serve(
             let end = Shutdown { stop: &stop, grace, ended: &mut ended, signals: &mut signals };
             end.execute(&control).await
         }
+        () = control.until_confirmed() => {
+            let end = Shutdown { stop: &stop, grace: config.shutdown.grace_period.0, ended: &mut ended, signals: &mut signals };
+            end.after_confirmation(&control, &integration).await
+        }
         cause = control.until_disk_failed() => {
             let end = Shutdown { stop: &stop, grace: Duration::ZERO, ended: &mut ended, signals: &mut signals };
             Err(end.after_disk_failure(&control, &integration, &cause).await)
@@ -223,6 +225,22 @@ async fn serve(
             joined(result).and_then(|()| bail!("the shards exited unexpectedly"))
         }
     }
+}
+
+/// Tells the control plane of the configuration, and starts the API and the integration.
+async fn serve_api(
+    loaded: &Loaded,
+    file: Option<&Path>,
+    control: &Control,
+    integration: &Integration,
+) {
+    control.set_config(loaded.values.clone());
+    control.set_overrides(loaded.overrides.clone());
+    let planner = crate::restore::planner(file, &loaded.config);
+    control.broker().set_restore_planner(planner);
+    // Requests run on this thread, so the integration gets the broker's handle before the first one.
+    control.serve_api();
+    integration.start(control.broker()).await;
 }
 
 /// Starts the shards; `None` if a signal cancels startup.

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
-use std::{env, fs, io};
+use std::{env, fmt, fs, io};
 
 use broker_config::Config;
 use broker_control::Control;
@@ -20,6 +20,16 @@ const JOIN_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Time that the service manager is asked to wait after a joining node has made progress.
 const JOIN_MARGIN: Duration = Duration::from_mins(5);
+
+/// The error with which a run ends so that another begins, with the reason.
+#[derive(Debug)]
+pub(crate) struct Restart(pub(crate) &'static str);
+
+impl fmt::Display for Restart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+}
 
 /// Reports readiness, with a `status` for `systemctl status`.
 pub(crate) fn ready(status: &str) {

@@ -54,7 +54,7 @@ pub(crate) fn check_exporters(config: &Config) -> anyhow::Result<()> {
 /// If the CA bundle is unusable, or the thread cannot be spawned.
 pub(crate) fn log_tap(config: &Config) -> anyhow::Result<Option<(LogTap, LogTapGuard)>> {
     let logs = &config.opentelemetry.logs;
-    if !logs.enable {
+    if !logs.enable || broker_net::check_outbound().is_err() {
         return Ok(None);
     }
     let tap = collector(config)?.tap(level_filter(logs.level));
@@ -69,6 +69,9 @@ pub(crate) fn log_tap(config: &Config) -> anyhow::Result<Option<(LogTap, LogTapG
 pub(crate) fn start(config: &Config, control: &Control, is_change: bool) -> anyhow::Result<()> {
     if !is_change {
         control.broker().set_webhooks(webhooks(config)?);
+    }
+    if broker_net::check_outbound().is_err() {
+        return Ok(());
     }
     let mut tasks = Vec::new();
     let metrics = &config.opentelemetry.metrics;

@@ -4,12 +4,14 @@
 //! [`KvTable`] there needs no code for it. A file must be replaced by renaming, so that a copy is never half written.
 
 pub(crate) mod attachments;
+pub(crate) mod unconfirmed;
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use self::unconfirmed::UNCONFIRMED;
 use crate::checkpoint::sync_folder;
 use crate::limits::STATE_DEPTH_MAX;
 use crate::{KvTable, wal};
@@ -18,7 +20,7 @@ use crate::{KvTable, wal};
 pub(crate) const STORE: &str = "store";
 
 /// The files and folders that hold a node's identity. They must not be copied to another node.
-pub(crate) const IDENTITY: [&str; 4] = ["consensus", "node", "nodes", "quic.reset"];
+pub(crate) const IDENTITY: [&str; 5] = ["consensus", "node", "nodes", "quic.reset", UNCONFIRMED];
 
 /// The name under which a backup holds a copy of `consensus/state.json`: the cluster's configuration with its
 /// version. The first start after a restore consumes it.

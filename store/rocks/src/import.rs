@@ -8,7 +8,7 @@ pub(crate) mod streams;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use store_archive::{ArchiveError, Header, Item};
+use store_archive::{ArchiveError, Attachment, Header, Item};
 use store_model::{Family, Finding, MetaKey, Number, Sink, Source};
 use thiserror::Error;
 use wire_message::ShardId;
@@ -19,6 +19,7 @@ use self::read::Archive;
 use crate::checkpoint::sync_folder;
 use crate::data_dir::STORE;
 use crate::data_dir::attachments::{RestoredState, Staging};
+use crate::data_dir::unconfirmed::{SECRET, is_foreign};
 use crate::limits::IMPORT_GROUP_BYTES;
 use crate::open::{RECORDS, lock, salvage_log, stored_format};
 use crate::reseed::{is_imported, mark_imported};
@@ -115,6 +116,15 @@ pub struct Imported {
     pub streams_left_out: u64,
 }
 
+/// The result of [`inspect`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Inspection {
+    /// The content of the file, if the archive has it.
+    pub file: Option<Vec<u8>>,
+    /// Whether another data directory has made the archive.
+    pub is_foreign: bool,
+}
+
 /// Imports an archive into the store of a stopped broker, creating the store if necessary. The import is atomic: it
 /// fills a copy of the database, checks it and swaps it in.
 ///
@@ -134,8 +144,9 @@ pub fn import(
 }
 
 /// Like [`import`] into the store of `data_dir`, and then restores the archive's other state there. KV tables are
-/// merged by key. `existing` also decides conflicts with existing files and keys. The files `withheld` are returned
-/// instead of written.
+/// merged by key. `existing` also decides conflicts with existing files, and `entries` those with the keys of KV tables.
+/// The files `withheld` are returned instead of written. An archive of another data directory makes this one an
+/// [unconfirmed copy](crate::is_unconfirmed).
 ///
 /// # Errors
 ///
@@ -145,11 +156,12 @@ pub fn restore(
     options: Options,
     archive: &mut dyn Read,
     existing: Existing,
+    entries: Existing,
     withheld: &[&str],
 ) -> Result<(Imported, RestoredState), ImportError> {
     import_all(
         &data_dir.join(STORE),
-        Some((data_dir, withheld)),
+        Some((data_dir, entries, withheld)),
         options,
         archive,
         existing,
@@ -158,7 +170,7 @@ pub fn restore(
 
 fn import_all(
     folder: &Path,
-    data_dir: Option<(&Path, &[&str])>,
+    data_dir: Option<(&Path, Existing, &[&str])>,
     options: Options,
     archive: &mut dyn Read,
     existing: Existing,
@@ -186,14 +198,17 @@ fn import_all(
         } else {
             Ok(())
         };
+        // Before the records, so that no crash leaves an unmarked copy.
+        let marked = marked.and_then(|()| data_dir.map_or(Ok(()), |it| staging.mark_copy(it.0)));
         let swapped = marked.and_then(|()| swap::swap_in(&work, &records, is_new));
         let swapped = swapped.and_then(|()| sync_folder(folder));
         let verb = "put the new records in place";
         swapped.map_err(|error| ImportError::File { verb, error })?;
         // The records are replaced by now, and the caller gets the count anyway.
         _ = discards::record(folder, imported.discarded);
-        let state =
-            data_dir.map(|(data_dir, withheld)| staging.apply(data_dir, existing, withheld));
+        let state = data_dir.map(|(data_dir, entries, withheld)| {
+            staging.apply(data_dir, existing, entries, withheld)
+        });
         let state = state.transpose().map_err(ImportError::State)?;
         Ok((imported, state.unwrap_or_default()))
     });
@@ -217,6 +232,35 @@ pub fn verify(archive: &mut dyn Read) -> Result<(), ImportError> {
     let (mut archive, _) = Archive::open(archive)?;
     while archive.verify_frame()? {}
     archive.finish()
+}
+
+/// Reads `file` from a [verified](verify) archive, and finds out whether the archive is of `data_dir`. Changes nothing.
+///
+/// # Errors
+///
+/// As [`verify`].
+pub fn inspect(
+    data_dir: &Path,
+    archive: &mut dyn Read,
+    file: &str,
+) -> Result<Inspection, ImportError> {
+    let (mut archive, _) = Archive::open(archive)?;
+    let mut contents: [Option<Vec<u8>>; 2] = [None, None];
+    loop {
+        match archive.frame()? {
+            Item::Attachment(Attachment::File { path, chunk }) => {
+                if let Some(index) = [file, SECRET].iter().position(|it| *it == path) {
+                    let content = contents[index].get_or_insert_default();
+                    content.extend_from_slice(chunk);
+                }
+            }
+            Item::Attachment(Attachment::Entry { .. }) | Item::Record { .. } => {}
+            Item::End => break,
+        }
+    }
+    let [file, secret] = contents;
+    let is_foreign = is_foreign(data_dir, secret.as_deref());
+    Ok(Inspection { file, is_foreign })
 }
 
 fn clear(work: &Path) -> Result<(), ImportError> {

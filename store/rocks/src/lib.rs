@@ -66,11 +66,15 @@ pub use check::{Checked, check, check_log};
 pub use checkpoint::CheckpointError;
 pub use damaged::{DamagedStore, VerifyCursor};
 pub use data_dir::attachments::RestoredState;
+pub use data_dir::unconfirmed::{is_unconfirmed, set_unconfirmed};
 pub use data_dir::{CLUSTER_STATE, check_state, copy_state, damage_reports};
 pub use database::{Database, Options};
 pub use disk::{Disk, DiskError, WriteSync};
 pub(crate) use group::Group;
-pub use import::{Existing, ImportError, Imported, import, restore, take_import_discards, verify};
+pub use import::{
+    Existing, ImportError, Imported, Inspection, import, inspect, restore, take_import_discards,
+    verify,
+};
 pub use import_source::{ImportPhase, ImportSource, VisitItem};
 pub use kv_table::{Entry, KvTable, KvTableError};
 pub use map_id::{decode_map_file, encode_map_file};

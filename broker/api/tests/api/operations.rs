@@ -308,6 +308,7 @@ async fn a_broker_without_a_store_has_no_archives() {
         ("DELETE", "/data/files/a", ""),
         ("POST", "/data/import", r#"{"filename": "a"}"#),
         ("DELETE", "/data/import", ""),
+        ("POST", "/data/confirm", ""),
     ] {
         let refused = broker.code(method, path, body).await;
         assert_eq!(refused, (404, "NOT_FOUND".to_owned()), "{method} {path}");

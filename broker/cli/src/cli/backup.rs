@@ -29,7 +29,8 @@ pub enum BackupCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Restore an archive at the broker's next start; it replaces sessions, retained messages and settings of the same name
+    /// Restore an archive at the broker's next start; it replaces sessions, retained messages and settings of the same name,
+    /// and keeps access control
     Restore {
         /// Name of the archive
         #[arg(required_unless_present = "cancel")]
@@ -37,10 +38,17 @@ pub enum BackupCommand {
         /// Cancel a scheduled restore
         #[arg(long, conflicts_with = "name")]
         cancel: bool,
-        /// Replace all run-time settings with those of the archive instead of merging them. Newer ones are removed, and with an
+        /// Replace the run-time settings with those of the archive instead of merging them. Newer ones are removed, and with an
         /// action its unsent buffer
         #[arg(long, conflicts_with = "cancel")]
         replace: bool,
+        /// Also restore API keys, dashboard users, MQTT users, ACL rules, bans and access settings, so that deleted accounts and old
+        /// passwords work again
+        #[arg(long, conflicts_with = "cancel")]
+        include_access: bool,
+        /// Only list what the restore would keep and replace
+        #[arg(long, conflicts_with = "cancel")]
+        dry_run: bool,
         /// Restore even over data that the broker acknowledges from now on. Otherwise such data puts the restore on hold
         #[arg(long, conflicts_with = "cancel")]
         discard_newer: bool,

@@ -47,6 +47,8 @@ pub(super) fn backup(
             name,
             broker,
             replace,
+            include_access,
+            dry_run,
             discard_newer,
             ..
         } => {
@@ -54,8 +56,10 @@ pub(super) fn backup(
             let Some(name) = name else {
                 return broker.request("DELETE", IMPORT, "").map(drop);
             };
-            let chosen =
-                json!({ "filename": name, "replace": replace, "discard_newer": discard_newer });
+            let chosen = json!({
+                "filename": name, "replace": replace, "discard_newer": discard_newer,
+                "include_access": include_access, "dry_run": dry_run,
+            });
             let response = broker.request("POST", IMPORT, &chosen.to_string())?;
             Ok(report(&response, json, out)?)
         }
@@ -73,6 +77,17 @@ pub(super) fn backup(
             saved.map_err(|error| CliError::Failed(format!("write {}: {error}", to.display())))
         }
     }
+}
+
+/// Runs `skein data confirm`.
+pub(super) fn confirm(
+    arguments: &BrokerArguments,
+    environment: impl IntoIterator<Item = (String, String)>,
+    out: &mut dyn Write,
+) -> Result<(), CliError> {
+    let broker = Broker::of(arguments, environment)?;
+    let response = broker.request("POST", "/api/v5/data/confirm", "")?;
+    Ok(report(&response, arguments.json, out)?)
 }
 
 /// Writes a line about an archive.

@@ -1,99 +1,215 @@
 //! `skein data import --data-dir FOLDER --from FILE`.
 
 use std::fs::{self, File};
-use std::io::{BufReader, Seek as _, Write};
+use std::io::{self, BufReader, Seek as _, Write};
 use std::path::Path;
 
-use broker_config::{CHANGES_FILE, Changes};
-use serde_json::json;
+use broker_config::{
+    CHANGES_FILE, Changes, FileSnapshot, PresentSettings, RestoreMode, RestorePlan,
+};
+use serde_json::{Value, json};
 use store_archive::FAMILIES;
 use store_model::Family;
-use store_rocks::{Existing, Options, RestoredState, import, restore, verify};
+use store_rocks::{
+    Existing, Imported, Options, RestoredState, import, inspect, is_unconfirmed, restore,
+    set_unconfirmed, verify,
+};
 
 use super::{CliError, records_json, write_records};
-use crate::{DataFolder, Outcome};
+use crate::broker::default_config;
+use crate::private::new_file;
+use crate::{DataFolder, ImportArguments, Outcome};
+
+/// What the operator must know about an unconfirmed copy.
+const UNCONFIRMED: &str = "This is an unconfirmed copy: it connects to no outside system, and does not join the original's cluster.\n\
+    If it replaces the original, start it and run `skein data confirm`.";
 
 /// Imports the archive and prints a summary.
 pub(super) fn data_import(
     folder: &DataFolder,
-    from: &Path,
-    replace: bool,
+    arguments: &ImportArguments,
+    environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
 ) -> Result<Outcome, CliError> {
-    crate::emqx::refuse_archive(from)?;
-    let mut archive = open_verified(from)?;
-    let existing = if replace {
-        Existing::Replace
+    crate::emqx::refuse_archive(&arguments.from)?;
+    let mut archive = open_verified(&arguments.from)?;
+    let data_dir = folder.data_dir.as_path();
+    let (mut done, present) = (None, settings(data_dir));
+    let plan_for = |archived: Option<&Changes>| {
+        plan(arguments, data_dir, present.as_ref(), archived, environment)
+    };
+    let (plan, is_copy) = if arguments.dry_run {
+        let found = inspect(data_dir, &mut archive, CHANGES_FILE);
+        let found = found.map_err(|error| CliError::with_sources(&error))?;
+        let is_copy = !arguments.confirm && (found.is_foreign || is_unconfirmed(data_dir));
+        (
+            plan_for(found.file.as_deref().and_then(parse).as_ref()),
+            is_copy,
+        )
     } else {
-        Existing::Keep
-    };
-    let store = folder.store();
-    let options = Options::default();
-    let former = settings(folder);
-    let imported = match folder.root() {
-        Some(data_dir) => restore(data_dir, options, &mut archive, existing, &[]),
-        None => {
-            import(&store, options, &mut archive, existing).map(|it| (it, RestoredState::default()))
+        let (imported, state) = run(folder, arguments, &mut archive, present.is_some())?;
+        let withheld = state.withheld.get(CHANGES_FILE).map(Vec::as_slice);
+        // Without present settings, the import has written those of the archive.
+        let archived = present
+            .as_ref()
+            .map_or_else(|| settings(data_dir), |_| withheld.and_then(parse));
+        let plan = plan_for(archived.as_ref());
+        let failed = |error: io::Error| CliError::file("write to", data_dir, &error);
+        if present.as_ref().is_some_and(|it| *it != plan.changes) {
+            write_settings(data_dir, &plan.changes).map_err(failed)?;
         }
+        if arguments.confirm {
+            set_unconfirmed(data_dir, false).map_err(failed)?;
+        }
+        done = Some((imported, state));
+        (plan, is_unconfirmed(data_dir))
     };
-    let (imported, state) = imported.map_err(|error| CliError::with_sources(&error))?;
-    let lost = former.keys_not_in(&settings(folder));
-    let records = |family: Family| imported.records[usize::from(family.tag())];
     if folder.json {
-        let summary = json!({
-            "records": records_json(records),
-            "messages_discarded": imported.discarded,
-            "replaced": imported.replaced,
-            "receipts_left_out": imported.receipts_left_out,
-            "streams_left_out": imported.streams_left_out,
-            "numbers_raised_by": imported.added,
-            "restored": state.restored,
-            "kept": state.kept,
-            "settings_replaced": lost,
-        });
+        let mut summary = done
+            .as_ref()
+            .map_or_else(|| json!({}), |it| summary(&it.0, &it.1));
+        summary["settings_restored"] = json!(plan.restored);
+        summary["settings_removed"] = json!(plan.removed);
+        summary["settings_kept"] = json!(plan.kept);
+        let replaced = present.as_ref().map(|it| it.keys_not_in(&plan.changes));
+        summary["settings_replaced"] = json!(replaced.unwrap_or_default());
+        summary["outside_systems"] = json!(plan.outside);
+        summary["unconfirmed_copy"] = json!(is_copy);
         writeln!(out, "{summary:#}")?;
-    } else {
-        write_records(records, FAMILIES, out)?;
-        if imported.discarded > 0 {
-            writeln!(
-                out,
-                "queued messages deleted with replaced sessions: {}",
-                imported.discarded
-            )?;
-        }
-        if !state.restored.is_empty() {
-            writeln!(out, "restored: {}", state.restored.join(", "))?;
-        }
-        if !state.kept.is_empty() {
-            writeln!(out, "kept, without --replace: {}", state.kept.join(", "))?;
-        }
-        if imported.streams_left_out > 0 {
-            let count = imported.streams_left_out;
-            writeln!(
-                out,
-                "{count} streams or queues left out: purge those of the same name, and import again"
-            )?;
-        }
-        if !lost.is_empty() {
-            writeln!(out, "settings replaced or removed: {}", lost.join(", "))?;
-        }
-        writeln!(
-            out,
-            "{}: {} replaced, {} QoS 2 deduplication records left out",
-            store.display(),
-            imported.replaced,
-            imported.receipts_left_out
-        )?;
+        return Ok(Outcome::Done);
+    }
+    match &done {
+        Some((imported, state)) => write_summary(&folder.store(), imported, state, out)?,
+        None => writeln!(out, "dry run: nothing is imported")?,
+    }
+    writeln!(out, "{plan}")?;
+    if is_copy {
+        writeln!(out, "{UNCONFIRMED}")?;
     }
     Ok(Outcome::Done)
 }
 
-/// The run-time settings of a data directory; none if they can't be read.
-fn settings(folder: &DataFolder) -> Changes {
-    let read = |data_dir: &Path| fs::read_to_string(data_dir.join(CHANGES_FILE)).ok();
-    let text = folder.root().and_then(read);
-    text.and_then(|text| Changes::parse(&text))
-        .unwrap_or_default()
+/// Imports all but the run-time settings of a directory that has some.
+fn run(
+    folder: &DataFolder,
+    arguments: &ImportArguments,
+    archive: &mut BufReader<File>,
+    has_settings: bool,
+) -> Result<(Imported, RestoredState), CliError> {
+    let [existing, entries] = [arguments.replace, arguments.include_access].map(|replaces| {
+        if replaces {
+            Existing::Replace
+        } else {
+            Existing::Keep
+        }
+    });
+    let withheld: &[&str] = if has_settings { &[CHANGES_FILE] } else { &[] };
+    let options = Options::default();
+    let imported = match folder.root() {
+        Some(data_dir) => restore(data_dir, options, archive, existing, entries, withheld),
+        None => import(&folder.store(), options, archive, existing)
+            .map(|it| (it, RestoredState::default())),
+    };
+    imported.map_err(|error| CliError::with_sources(&error))
+}
+
+fn plan(
+    arguments: &ImportArguments,
+    data_dir: &Path,
+    present: Option<&Changes>,
+    archived: Option<&Changes>,
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> RestorePlan {
+    let environment: Vec<_> = environment.into_iter().collect();
+    let file = arguments
+        .broker
+        .api
+        .config
+        .as_deref()
+        .or_else(default_config);
+    let file = file.and_then(|file| FileSnapshot::of(Some(file), environment.clone()).ok());
+    let mode = RestoreMode {
+        present: if arguments.replace {
+            PresentSettings::Replace
+        } else {
+            PresentSettings::Keep
+        },
+        include_access: arguments.include_access,
+        is_member: data_dir.join("consensus").exists(),
+    };
+    let archived = archived.cloned().unwrap_or_default();
+    RestorePlan::new(file.as_ref(), present, &archived, mode, environment)
+}
+
+fn summary(imported: &Imported, state: &RestoredState) -> Value {
+    json!({
+        "records": records_json(|family| imported.records[usize::from(family.tag())]),
+        "messages_discarded": imported.discarded,
+        "replaced": imported.replaced,
+        "receipts_left_out": imported.receipts_left_out,
+        "streams_left_out": imported.streams_left_out,
+        "numbers_raised_by": imported.added,
+        "restored": state.restored,
+        "kept": state.kept,
+    })
+}
+
+fn write_summary(
+    store: &Path,
+    imported: &Imported,
+    state: &RestoredState,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    let records = |family: Family| imported.records[usize::from(family.tag())];
+    write_records(records, FAMILIES, out)?;
+    if imported.discarded > 0 {
+        writeln!(
+            out,
+            "queued messages deleted with replaced sessions: {}",
+            imported.discarded
+        )?;
+    }
+    if !state.restored.is_empty() {
+        writeln!(out, "restored: {}", state.restored.join(", "))?;
+    }
+    if !state.kept.is_empty() {
+        writeln!(out, "kept, without --replace: {}", state.kept.join(", "))?;
+    }
+    if imported.streams_left_out > 0 {
+        let count = imported.streams_left_out;
+        writeln!(
+            out,
+            "{count} streams or queues left out: purge those of the same name, and import again"
+        )?;
+    }
+    writeln!(
+        out,
+        "{}: {} replaced, {} QoS 2 deduplication records left out",
+        store.display(),
+        imported.replaced,
+        imported.receipts_left_out
+    )
+}
+
+fn parse(text: &[u8]) -> Option<Changes> {
+    Changes::parse(str::from_utf8(text).ok()?)
+}
+
+/// The run-time settings of a data directory, unless they are missing or damaged.
+fn settings(data_dir: &Path) -> Option<Changes> {
+    parse(&fs::read(data_dir.join(CHANGES_FILE)).ok()?)
+}
+
+fn write_settings(data_dir: &Path, changes: &Changes) -> io::Result<()> {
+    let path = data_dir.join(CHANGES_FILE);
+    let new = path.with_extension("new");
+    // Only an interrupted run leaves one.
+    _ = fs::remove_file(&new);
+    let mut file = new_file(&new)?;
+    file.write_all(changes.to_string().as_bytes())?;
+    file.sync_all()?;
+    fs::rename(new, path)?;
+    File::open(data_dir)?.sync_all()
 }
 
 /// Opens the archive, and verifies it unless it is a pipe, which can be read only once.

@@ -122,6 +122,7 @@ impl Shared {
             usage: Vec::new(),
             queued_for_bridges: backlog.messages,
             restore: self.archives.schedule.pending(),
+            unconfirmed: broker_net::check_outbound().err(),
             node: self.node(),
             now: SystemTime::now(),
             store: self.store_metrics().await,
@@ -288,8 +289,12 @@ impl Shared {
     /// Creates a named checkpoint of the store and all other state. Blocks on disk I/O.
     pub(crate) fn checkpoint(&self, name: &str) -> Result<Checkpoint, CheckpointError> {
         let store = self.disk_store().ok_or(CheckpointError::NoStore)?;
-        self.checkpoints
-            .create(name, |to| self.copy_data(store, to))
+        self.checkpoints.create(name, |to| {
+            let records = self.copy_data(store, to)?;
+            let marked = to.parent().map(|it| store_rocks::set_unconfirmed(it, true));
+            marked.transpose().map_err(|error| error.to_string())?;
+            Ok(records)
+        })
     }
 
     /// Creates an archive of all state, using at most half of the free space above the reserve. Blocks on disk I/O.

@@ -4,16 +4,17 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, TryLockError};
+use std::sync::{Arc, Mutex, OnceLock, TryLockError};
 use std::time::UNIX_EPOCH;
 
-use broker_config::CHANGES_FILE;
+use broker_config::{CHANGES_FILE, RestorePlan};
 use shard_runtime::error_chain;
 use store_model::UnixMillis;
-use store_rocks::{Database, Existing, ImportError, OpenError, Options};
+use store_rocks::{Database, Existing, ImportError, Inspection, OpenError, Options};
 use tracing::{error, info};
 
 use super::checkpoints::{NAME_BYTES_MAX, is_valid_name, remove, sync};
+use super::confirmation::CopyConfirmation;
 use super::schedule::{PendingRestore, RestoreSchedule, SCHEDULED, SCHEDULED_REPLACE};
 
 /// Maximum number of archives. Full: new ones are refused until one is deleted.
@@ -27,6 +28,10 @@ const UNFINISHED: &str = ".unfinished";
 
 /// The history of a node's own run-time settings, in the data folder.
 pub(crate) const HISTORY_FILE: &str = "config-history.json";
+
+/// Plans a restore with the archive's `changes.json`, if it has one. The error says why the settings can't be restored.
+pub type RestorePlanner =
+    Box<dyn Fn(Option<&[u8]>, &PendingRestore) -> Result<RestorePlan, String> + Send + Sync>;
 
 /// The metadata of an archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,13 +76,14 @@ pub enum ArchiveError {
 }
 
 /// The directory of archives. API callers choose only a file name, never a path.
-#[derive(Debug)]
 pub(crate) struct Archives {
     /// `None` if the broker persists nothing.
     data_dir: Option<PathBuf>,
     /// Held while an archive is created.
     create_lock: Mutex<()>,
     pub(crate) schedule: Arc<RestoreSchedule>,
+    pub(crate) planner: OnceLock<RestorePlanner>,
+    pub(crate) confirmation: CopyConfirmation,
 }
 
 /// A writer that fails once a byte limit would be exceeded.
@@ -117,6 +123,8 @@ impl Archives {
             data_dir: data_dir.map(Path::to_owned),
             create_lock: Mutex::new(()),
             schedule: Arc::new(data_dir.map(RestoreSchedule::open).unwrap_or_default()),
+            planner: OnceLock::new(),
+            confirmation: CopyConfirmation::default(),
         }
     }
 
@@ -249,18 +257,26 @@ impl Archives {
         fs::remove_file(self.path(name)?).map_err(|error| failed(&error))
     }
 
-    /// Verifies an archive and schedules its restore for the next start. A hard link keeps it even if it is deleted before
-    /// then.
-    pub(crate) fn schedule_restore(&self, restore: PendingRestore) -> Result<(), ArchiveError> {
-        let path = self.path(&restore.filename)?;
-        if let Some(link) = self.schedule.link_to(&restore.filename)
+    /// Verifies an archive, and reads its run-time settings.
+    pub(crate) fn inspect(&self, name: &str) -> Result<Inspection, ArchiveError> {
+        let path = self.path(name)?;
+        if let Some(link) = self.schedule.link_to(name)
             && !path.exists()
         {
             fs::hard_link(link, &path).map_err(|error| failed(&error))?;
         }
         let file = File::open(&path).map_err(|error| failed(&error))?;
-        let checked = store_rocks::verify(&mut BufReader::with_capacity(1 << 20, file));
-        checked.map_err(|error| ArchiveError::Damaged(error_chain(&error)))?;
+        let mut archive = BufReader::with_capacity(1 << 20, file);
+        let damaged = |error: ImportError| ArchiveError::Damaged(error_chain(&error));
+        store_rocks::verify(&mut archive).map_err(damaged)?;
+        archive.rewind().map_err(|error| failed(&error))?;
+        store_rocks::inspect(self.data_dir()?, &mut archive, CHANGES_FILE).map_err(damaged)
+    }
+
+    /// Schedules the restore of an [inspected](Self::inspect) archive for the next start. A hard link keeps it even if it is
+    /// deleted before then.
+    pub(crate) fn schedule_restore(&self, restore: PendingRestore) -> Result<(), ArchiveError> {
+        let path = self.path(&restore.filename)?;
         self.schedule
             .set(&path, restore)
             .map_err(|error| failed(&error))
@@ -316,22 +332,20 @@ fn archive(path: &Path) -> io::Result<Archive> {
 
 /// Restores the scheduled archive, if any, atomically and once. Returns whether files in `data_dir` may have changed.
 ///
-/// Call this before the store is opened; it can be slow. If the broker has run-time settings that are not to be replaced,
-/// `merge` gets the content of the archive's `changes.json`.
+/// Call this before the store is opened; it can be slow. If the broker has run-time settings, `merge` gets the content
+/// of the archive's `changes.json`, if there is one.
 #[must_use]
 pub fn restore_scheduled_archive(
     data_dir: &Path,
-    merge: impl FnOnce(&[u8]) -> io::Result<()>,
+    merge: impl FnOnce(Option<&[u8]>, &PendingRestore) -> io::Result<()>,
 ) -> bool {
-    let replace = data_dir.join(SCHEDULED_REPLACE).exists();
-    let path = data_dir.join(if replace {
-        SCHEDULED_REPLACE
-    } else {
-        SCHEDULED
-    });
+    let mut links = [SCHEDULED_REPLACE, SCHEDULED].into_iter();
+    let Some(link) = links.find(|link| data_dir.join(link).exists()) else {
+        return false;
+    };
+    let (path, restore) = (data_dir.join(link), PendingRestore::read(data_dir, link));
     let file = match File::open(&path) {
         Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return false,
         Err(error) => {
             error!(code = "archive_unreadable", %error, "Could not open the archive that is scheduled for restore");
             return false;
@@ -339,23 +353,28 @@ pub fn restore_scheduled_archive(
     };
     info!(code = "archive_begun", "Restoring an archive");
     let mut archive = BufReader::with_capacity(1 << 20, file);
-    let existing = Existing::Replace;
-    let withheld: &[&str] = if replace || !data_dir.join(CHANGES_FILE).exists() {
-        &[]
+    let entries = if restore.include_access {
+        Existing::Replace
     } else {
-        &[CHANGES_FILE, HISTORY_FILE]
+        Existing::Keep
     };
-    let options = Options::default();
+    let withheld: &[&str] = if data_dir.join(CHANGES_FILE).exists() {
+        &[CHANGES_FILE, HISTORY_FILE]
+    } else {
+        &[]
+    };
+    let (options, existing) = (Options::default(), Existing::Replace);
     let restored = store_rocks::verify(&mut archive).and_then(|()| {
         let verb = "read the archive";
         archive
             .rewind()
             .map_err(|error| ImportError::File { verb, error })?;
-        store_rocks::restore(data_dir, options, &mut archive, existing, withheld)
+        store_rocks::restore(data_dir, options, &mut archive, existing, entries, withheld)
     });
     let restored = restored.and_then(|(imported, state)| {
-        if let Some(settings) = state.withheld.get(CHANGES_FILE) {
-            merge(settings).map_err(ImportError::State)?;
+        if !withheld.is_empty() {
+            let settings = state.withheld.get(CHANGES_FILE).map(Vec::as_slice);
+            merge(settings, &restore).map_err(ImportError::State)?;
         }
         Ok((imported, state))
     });
@@ -443,7 +462,7 @@ mod tests {
         archives.delete("a.skein").expect("it exists");
         assert!(names(&archives).is_empty());
         assert!(matches!(read(0, 8), Err(ArchiveError::Missing)));
-        assert!(restore_scheduled_archive(folder.path(), |_| Ok(())));
+        assert!(restore_scheduled_archive(folder.path(), |_, _| Ok(())));
         let store = Database::open_to_read(&folder.path().join("store"), OPTIONS);
         assert!(store.is_ok(), "{store:?}");
         let restarted = Archives::new(Some(folder.path()));
@@ -470,7 +489,7 @@ mod tests {
         assert_eq!(fs::read_dir(&directory).expect("it exists").count(), 0);
         fs::write(directory.join("b"), "SKEINARC and no more").expect("written");
         assert!(matches!(
-            archives.schedule_restore(restore("b", false)),
+            archives.inspect("b"),
             Err(ArchiveError::Damaged(_))
         ));
         assert!(!archives.cancel_restore().expect("there is a folder"));

@@ -30,11 +30,18 @@ const DESCRIPTION: &str = ".import.json";
 
 /// A restore that was chosen and has not run yet.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent flags of a stored format"
+)]
 pub struct PendingRestore {
     /// The name of the archive.
     pub filename: String,
     /// Whether its run-time settings replace the current ones, instead of being merged with them.
     pub replace: bool,
+    /// Whether accounts, users, ACL rules, bans and access settings return to the state of the archive.
+    #[serde(default)]
+    pub include_access: bool,
     /// Whether the operator has confirmed that it may discard data acknowledged after it was chosen.
     pub discard_newer: bool,
     /// Whether there is such data and no confirmation, so that a start skips the restore.
@@ -42,6 +49,16 @@ pub struct PendingRestore {
 }
 
 impl PendingRestore {
+    /// The restore whose archive is at `link`.
+    pub(super) fn read(data_dir: &Path, link: &str) -> Self {
+        let text = fs::read(data_dir.join(DESCRIPTION)).unwrap_or_default();
+        serde_json::from_slice(&text).unwrap_or_else(|_| Self {
+            filename: link.to_owned(),
+            replace: link == SCHEDULED_REPLACE,
+            ..Self::default()
+        })
+    }
+
     pub(crate) const fn yields_to_new_data(&self) -> bool {
         !self.discard_newer && !self.on_hold
     }
@@ -58,6 +75,11 @@ impl PendingRestore {
 impl fmt::Display for PendingRestore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, replace) = (&self.filename, if self.replace { " --replace" } else { "" });
+        let access = if self.include_access {
+            " --include-access"
+        } else {
+            ""
+        };
         if self.discard_newer {
             return write!(
                 f,
@@ -71,7 +93,7 @@ impl fmt::Display for PendingRestore {
         };
         write!(
             f,
-            "{name} {state}; to restore it anyway, run `skein data backup restore {name}{replace} --discard-newer`"
+            "{name} {state}; to restore it anyway, run `skein data backup restore {name}{replace}{access} --discard-newer`"
         )
     }
 }
@@ -90,17 +112,11 @@ impl RestoreSchedule {
     pub(super) fn open(data_dir: &Path) -> Self {
         let mut links = [SCHEDULED_REPLACE, SCHEDULED, HELD].into_iter();
         let pending = links.find(|it| data_dir.join(it).exists()).map(|link| {
-            let text = fs::read(data_dir.join(DESCRIPTION)).unwrap_or_default();
-            let described = serde_json::from_slice(&text).unwrap_or_else(|_| PendingRestore {
-                filename: link.to_owned(),
-                replace: link == SCHEDULED_REPLACE,
-                ..PendingRestore::default()
-            });
             // A confirmation covers one start.
             PendingRestore {
                 discard_newer: false,
                 on_hold: link == HELD,
-                ..described
+                ..PendingRestore::read(data_dir, link)
             }
         });
         if let Some(held) = pending.as_ref().filter(|it| it.on_hold) {

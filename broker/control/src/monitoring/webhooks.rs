@@ -129,7 +129,7 @@ impl Webhook {
         for alarm in alarms {
             let is_severe =
                 config.severity == AlarmSeverity::Warning || alarm.severity() == Severity::Critical;
-            if config.enable && is_severe {
+            if config.enable && is_severe && broker_net::check_outbound().is_ok() {
                 locked(&self.state)
                     .queue
                     .push(alarm.clone(), Instant::now());

@@ -90,6 +90,8 @@ impl From<&Turns> for LoopMetrics {
 pub struct Snapshot {
     /// The restore that was chosen and has not run yet.
     pub restore: Option<PendingRestore>,
+    /// What is on hold and why, if this node is an unconfirmed copy.
+    pub unconfirmed: Option<&'static str>,
     /// This node's description.
     pub node: Node,
     /// Wall time of the snapshot.

@@ -83,6 +83,8 @@ async fn check_alarms(
 ) {
     let restore = now.restore.as_ref().map(ToString::to_string);
     shared.alarms.set_external("restore_pending", restore);
+    let unconfirmed = now.unconfirmed.map(str::to_owned);
+    shared.alarms.set_external("copy_unconfirmed", unconfirmed);
     let cluster = shared.cluster.get().map(Cluster::view);
     let node = shared.cluster.get();
     let unready = node

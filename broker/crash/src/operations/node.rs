@@ -93,7 +93,7 @@ impl Node {
     /// Replaces the data of the stopped node by its last archive.
     pub(super) fn restore(&self) -> Result<(), String> {
         self.wipe()?;
-        self.run("data import --data-dir data --from backup.skein")
+        self.run("data import --data-dir data --from backup.skein --confirm")
     }
 
     /// Runs `skein cluster` with these space-separated arguments against this node.

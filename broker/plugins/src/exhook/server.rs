@@ -240,6 +240,7 @@ impl Server {
 
     /// Connects, and asks the server for its hooks.
     async fn load(&self) -> Result<(Channel, JoinHandle<()>), String> {
+        broker_net::check_outbound()?;
         let (channel, connection) = self.endpoint.connect().await?;
         let uptime = self.node.started.elapsed().unwrap_or_default();
         let broker = with_field_1(VERSION)

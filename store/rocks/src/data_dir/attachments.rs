@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use store_archive::Attachment;
 
+use super::unconfirmed::{SECRET, is_foreign, set_unconfirmed};
 use super::{backup_items, copy_file, create_private, is_included, items, with_parent, with_path};
 use crate::import_source::MAP_ID;
 use crate::kv_table::Loader;
@@ -109,11 +110,21 @@ impl Staging {
             .map_or(Ok(()), |(_, loader)| loader.finish())
     }
 
+    /// Marks `data_dir` as an unconfirmed copy, unless the archive is its own.
+    pub(crate) fn mark_copy(&self, data_dir: &Path) -> io::Result<()> {
+        let secret = fs::read(self.folder.join(SECRET)).ok();
+        if is_foreign(data_dir, secret.as_deref()) {
+            set_unconfirmed(data_dir, true)?;
+        }
+        Ok(())
+    }
+
     /// Puts the files into `data_dir` and merges the KV tables with those that are there. Safe to repeat.
     pub(crate) fn apply(
         &self,
         data_dir: &Path,
         existing: Existing,
+        entries: Existing,
         withheld: &[&str],
     ) -> io::Result<RestoredState> {
         let mut state = RestoredState::default();
@@ -135,7 +146,7 @@ impl Staging {
             let applied = with_parent(data_dir, &target, || {
                 if item.is_table {
                     let table = KvTable::open_to_read(&source).map_err(io::Error::other)?;
-                    let mut loader = Loader::open(&target, existing)?;
+                    let mut loader = Loader::open(&target, entries)?;
                     table.entries(&mut |key, value| loader.put(key, value))?;
                     return loader.finish();
                 }

@@ -25,6 +25,10 @@ const CACHE_BYTES: usize = 4 << 20;
 static OPEN: Mutex<Vec<(PathBuf, Weak<DB>)>> = Mutex::new(Vec::new());
 
 impl KvTable {
+    /// The prefix under which the owner of a table remembers a key that it has changed or deleted. A restore that keeps
+    /// existing entries also keeps such a key deleted.
+    pub const VERSION_PREFIX: u8 = 0xFE;
+
     /// Whether the content comes from a backup, wholly or merged with what was there. The owner must rebuild whatever
     /// it derives from the entries, such as counts and replication state, and then call [`Self::finish_restore`].
     #[must_use]
@@ -183,8 +187,12 @@ impl Loader {
     }
 
     pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
+        let lacks = |key: &[u8]| {
+            let found = self.table.find(key).map_err(io::Error::other);
+            found.map(|value| value.is_none())
+        };
         if self.existing == Existing::Replace
-            || self.table.find(key).map_err(io::Error::other)?.is_none()
+            || (lacks(key)? && lacks(&[&[KvTable::VERSION_PREFIX][..], key].concat())?)
         {
             self.batch.put(key, value);
         }

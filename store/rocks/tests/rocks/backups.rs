@@ -50,7 +50,7 @@ fn archive(data_dir: &Path) -> Vec<u8> {
 }
 
 fn restored(data_dir: &Path, mut archive: &[u8], existing: Existing) -> RestoredState {
-    restore(data_dir, OPTIONS, &mut archive, existing, &[])
+    restore(data_dir, OPTIONS, &mut archive, existing, existing, &[])
         .expect("it is restored")
         .1
 }
@@ -76,6 +76,8 @@ fn unknown_files_and_open_tables_are_copied_archived_and_restored() {
         state.restored,
         ["empty", "feature/keys", "feature/modules/large.wasm"]
     );
+    assert!(store_rocks::is_unconfirmed(&target));
+    store_rocks::set_unconfirmed(&target, false).expect("it can be written");
     for folder in [&copy, &target] {
         assert_eq!(fs::read_dir(folder).expect("it exists").count(), 3);
         assert!(fs::read(folder.join("feature/modules/large.wasm")).expect("it exists") == large);
@@ -111,6 +113,30 @@ fn tables_are_merged_and_overwritten_only_on_request() {
 }
 
 #[test]
+fn only_an_archive_of_another_data_directory_makes_an_unconfirmed_copy() {
+    let folder = crate::file_locks::tempdir().expect("the disk is writable");
+    let [source, other] = ["source", "other"].map(|name| folder.path().join(name));
+    drop(open(&source.join("store")));
+    put(&source, "secret", b"one");
+    put(&source, "changes.json", b"{}");
+    put(&other, "secret", b"two");
+    let bytes = archive(&source);
+    for (target, is_copy) in [(&source, false), (&other, true)] {
+        let found = store_rocks::inspect(target, &mut &bytes[..], "changes.json");
+        let found = found.expect("it is intact");
+        assert_eq!(
+            (found.file, found.is_foreign),
+            (Some(b"{}".to_vec()), is_copy)
+        );
+        // The second time, both have the same secret.
+        for _ in 0..2 {
+            restored(target, &bytes, Existing::Replace);
+            assert_eq!(store_rocks::is_unconfirmed(target), is_copy);
+        }
+    }
+}
+
+#[test]
 fn an_archive_that_is_cut_or_leads_outside_changes_nothing() {
     let folder = crate::file_locks::tempdir().expect("the disk is writable");
     let [source, target] = ["source", "target"].map(|name| folder.path().join(name));
@@ -130,6 +156,7 @@ fn an_archive_that_is_cut_or_leads_outside_changes_nothing() {
             &target,
             OPTIONS,
             &mut &bytes[..bytes.len() - cut],
+            Existing::Replace,
             Existing::Replace,
             &[],
         );

@@ -148,6 +148,7 @@ fn an_archive_holds_partitions_with_their_unapplied_entries() {
         OPTIONS,
         &mut &archive[..],
         Existing::Keep,
+        Existing::Keep,
         &[],
     )
     .expect("it is intact");

@@ -2,10 +2,10 @@
 
 pub(crate) mod upload;
 
-use axum::Json;
 use axum::body::Body as AnyBody;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use broker_control::{Archive, ArchiveError, BrokerHandle, PendingRestore};
 use futures_lite::stream;
 use serde::{Deserialize, Serialize};
@@ -45,9 +45,11 @@ impl ArchiveView {
 /// A restore that was chosen and has not run yet
 #[derive(Serialize, ToSchema)]
 #[schema(as = PendingRestore)]
+#[expect(clippy::struct_excessive_bools, reason = "the fields of a response")]
 pub(crate) struct RestoreView {
     filename: String,
     replace: bool,
+    include_access: bool,
     discard_newer: bool,
     /// Newer data was acknowledged, so a start skips the restore until it is chosen again
     on_hold: bool,
@@ -61,6 +63,7 @@ impl From<PendingRestore> for RestoreView {
             message: restore.to_string(),
             filename: restore.filename,
             replace: restore.replace,
+            include_access: restore.include_access,
             discard_newer: restore.discard_newer,
             on_hold: restore.on_hold,
         }
@@ -94,8 +97,12 @@ pub(crate) struct ArchivesQuery {
 #[schema(as = ChosenArchive)]
 pub(crate) struct RestoreRequest {
     filename: String,
-    /// Replace all run-time settings with those of the archive instead of merging them by key
+    /// Replace the run-time settings with those of the archive instead of merging them by key
     replace: Option<bool>,
+    /// Also restore API keys, dashboard users, MQTT users, ACL rules, bans and access settings, so that deleted accounts and old passwords work again
+    include_access: Option<bool>,
+    /// Only report what the restore would keep and replace
+    dry_run: Option<bool>,
     /// Restore even over data that is acknowledged from now on. Otherwise such data puts the restore on hold
     discard_newer: Option<bool>,
 }
@@ -103,12 +110,37 @@ pub(crate) struct RestoreRequest {
 impl Audited for RestoreRequest {
     fn audit(&self, names: &mut AuditNames) {
         names.add(&self.filename);
+        for (flag, name) in [
+            (self.dry_run, "dry_run"),
+            (self.include_access, "include_access"),
+        ] {
+            if flag == Some(true) {
+                names.add(name);
+            }
+        }
     }
 }
 
-/// The result of scheduling a restore
-#[derive(Serialize, ToSchema)]
+/// What a restore will do
+#[derive(Default, Serialize, ToSchema)]
 pub(crate) struct ImportReport {
+    /// Human-readable description
+    message: String,
+    /// The settings that get another value
+    settings_restored: Vec<String>,
+    /// The settings that lose their run-time value
+    settings_removed: Vec<String>,
+    /// The settings that stay as they are, although the archive differs
+    settings_kept: Vec<String>,
+    /// The connectors, webhooks, ExHook servers and exporters of the restored broker
+    outside_systems: Vec<String>,
+    /// The archive is another broker's, so those stay on hold until `POST /data/confirm`
+    unconfirmed_copy: bool,
+}
+
+/// The result of confirming a copy
+#[derive(Serialize, ToSchema)]
+pub(crate) struct CopyConfirmed {
     /// Human-readable description
     message: String,
 }
@@ -201,7 +233,8 @@ declare!(schedule_restore: access = Administrator, scope = System, cluster = Loc
 /// Schedule an archive to be restored at the broker's next start
 ///
 /// A running broker can't restore, because its sessions are in use. The archive is verified now; the result of the restore is logged at the
-/// next start. Its sessions, retained messages and settings replace those of the same name.
+/// next start. Its sessions, retained messages and settings replace those of the same name. Access control stays as it is, except that
+/// deleted authenticators and ACL sources return.
 #[utoipa::path(post, path = "/data/import", operation_id = "choose_archive", tag = "Archives", request_body = RestoreRequest, responses((status = 202, body = ImportReport)))]
 pub(crate) async fn schedule_restore(
     broker: BrokerHandle,
@@ -210,16 +243,57 @@ pub(crate) async fn schedule_restore(
     let restore = PendingRestore {
         filename: request.filename,
         replace: request.replace.unwrap_or_default(),
+        include_access: request.include_access.unwrap_or_default(),
         discard_newer: request.discard_newer.unwrap_or_default(),
         on_hold: false,
     };
-    let mut message = restore.to_string();
+    let is_dry_run = request.dry_run.unwrap_or_default();
+    let mut message = if is_dry_run {
+        format!("dry run: {} is not scheduled", restore.filename)
+    } else {
+        restore.to_string()
+    };
+    let (plan, is_copy) = broker.schedule_restore(restore, is_dry_run).await?;
+    message += "\nsessions, retained messages and files: replaced by those of the same name in the archive\n";
+    message += &match &plan {
+        Ok(plan) => plan.to_string(),
+        Err(reason) => format!(
+            "all settings are kept, because those of the archive can't be restored: {reason}"
+        ),
+    };
+    if is_copy {
+        message += "\nThe archive is another broker's, so outside systems stay on hold until `skein data confirm`.";
+    }
     if !broker.streams().is_empty() {
         message += "\nStreams and queues keep their messages. If restored settings remove one or lower its limits, \
                     an alarm is raised, and the messages are deleted after 24 hours.";
     }
-    broker.schedule_restore(restore).await?;
-    Ok((StatusCode::ACCEPTED, Json(ImportReport { message })))
+    let mut report = ImportReport {
+        message,
+        unconfirmed_copy: is_copy,
+        ..ImportReport::default()
+    };
+    if let Ok(plan) = plan {
+        report.settings_restored = plan.restored;
+        report.settings_removed = plan.removed;
+        report.settings_kept = plan.kept;
+        report.outside_systems = plan.outside;
+    }
+    Ok((StatusCode::ACCEPTED, Json(report)))
+}
+
+declare!(confirm_copy: access = Administrator, scope = System, cluster = Broadcast(First));
+/// Confirm that this restored copy is the real broker
+///
+/// All its nodes restart. They then start their connectors, webhooks, ExHook servers and exporters, and send what their actions have
+/// buffered. The status is 404 if no node is an unconfirmed copy.
+#[utoipa::path(post, path = "/data/confirm", tag = "Archives", responses((status = 202, body = CopyConfirmed)))]
+pub(crate) async fn confirm_copy(broker: BrokerHandle) -> Result<Response, Problem> {
+    let delay = broker.confirm_copy().await?;
+    let delay = delay.ok_or_else(|| Problem::not_found("this broker is no unconfirmed copy"))?;
+    let message = "confirmed: the broker restarts, and then connects to outside systems".to_owned();
+    let body = Json(CopyConfirmed { message });
+    Ok((StatusCode::ACCEPTED, Extension(delay), body).into_response())
 }
 
 declare!(cancel_restore: access = Administrator, scope = System, cluster = Local);

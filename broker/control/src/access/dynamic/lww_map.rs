@@ -26,7 +26,7 @@ use wire_message::Seed;
 
 use self::keys::{
     Batch, CLOCK, KeyVersion, TOMBSTONE, decode_clock, encode_clock, log_key, split_tombstone_key,
-    tombstone_key, version_key,
+    split_version_key, tombstone_key, version_key,
 };
 use crate::clock::wall_time;
 use crate::rng::random_bytes;
@@ -385,8 +385,14 @@ fn count_tombstones(table: &KvTable) -> io::Result<usize> {
     Ok(count)
 }
 
-/// Removes all replication metadata, leaving the values and the header.
+/// Removes the replication metadata, leaving the values and the header. A deleted key keeps a tombstone that loses to every
+/// change of another node, so that no later restore revives it.
 fn clear_metadata(table: &KvTable) -> io::Result<()> {
+    let deleted = KeyVersion {
+        stamp: LwwTimestamp { time: 0, mark: 0 },
+        position: 0,
+        is_deleted: true,
+    };
     let mut after = vec![TOMBSTONE];
     loop {
         let mut keys = Vec::new();
@@ -403,8 +409,20 @@ fn clear_metadata(table: &KvTable) -> io::Result<()> {
             return Ok(());
         };
         after.clone_from(last);
-        let removals = keys.iter().map(|key| (&key[..], None));
-        table.change(removals).map_err(io::Error::other)?;
+        let mut batch = Batch::default();
+        for key in keys {
+            if let Some(name) = split_version_key(&key)
+                && table.find(name).map_err(io::Error::other)?.is_none()
+            {
+                batch.put(tombstone_key(0, name), Vec::new());
+                batch.put(key, deleted.write());
+            } else {
+                batch.delete(key);
+            }
+        }
+        let entries = batch.0.iter();
+        let entries = entries.map(|(key, value)| (&key[..], value.as_deref()));
+        table.change(entries).map_err(io::Error::other)?;
     }
 }
 

@@ -3,9 +3,11 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
+use broker_config::RestorePlan;
+
 use super::BrokerHandle;
 use crate::admin::state::Shared;
-use crate::backup::{Archive, ArchiveError, PendingRestore};
+use crate::backup::{Archive, ArchiveError, PendingRestore, RestartDelay, RestorePlanner};
 
 /// These methods do disk I/O, which runs to completion even if the caller is cancelled.
 impl BrokerHandle {
@@ -80,16 +82,50 @@ impl BrokerHandle {
             .await
     }
 
-    /// Verifies an archive and schedules its restore for the next start.
+    /// Sets how [`Self::schedule_restore`] finds out what a restore does to the settings. Only the first call counts.
+    pub fn set_restore_planner(&self, planner: RestorePlanner) {
+        _ = self.0.archives.planner.set(planner);
+    }
+
+    /// Verifies an archive and, unless this is a dry run, schedules its restore for the next start. Returns what that will do to
+    /// the settings or why it can't restore them, and whether it makes this node an unconfirmed copy.
     ///
     /// # Errors
     ///
     /// [`ArchiveError`].
-    pub async fn schedule_restore(&self, restore: PendingRestore) -> Result<(), ArchiveError> {
+    pub async fn schedule_restore(
+        &self,
+        restore: PendingRestore,
+        is_dry_run: bool,
+    ) -> Result<(Result<RestorePlan, String>, bool), ArchiveError> {
         self.with_disk(move |shared| {
-            let scheduled = shared.archives.schedule_restore(restore);
-            shared.archives.schedule.watch(shared.store.as_ref());
-            scheduled
+            let archives = &shared.archives;
+            let found = archives.inspect(&restore.filename)?;
+            let planner = archives.planner.get().ok_or(ArchiveError::NoStore)?;
+            let plan = planner(found.file.as_deref(), &restore);
+            if !is_dry_run {
+                let scheduled = archives.schedule_restore(restore);
+                archives.schedule.watch(shared.store.as_ref());
+                scheduled?;
+            }
+            Ok((plan, found.is_foreign))
+        })
+        .await
+    }
+
+    /// Confirms that this copy is the real broker, which makes it restart. `None` if it is no unconfirmed copy.
+    ///
+    /// # Errors
+    ///
+    /// If the data directory can't be written.
+    pub async fn confirm_copy(&self) -> Result<Option<RestartDelay>, ArchiveError> {
+        if broker_net::check_outbound().is_ok() {
+            return Ok(None);
+        }
+        self.with_disk(|shared| {
+            let cleared = store_rocks::set_unconfirmed(shared.archives.data_dir()?, false);
+            cleared.map_err(|error| ArchiveError::Failed(error.to_string()))?;
+            Ok(Some(shared.archives.confirmation.confirm()))
         })
         .await
     }

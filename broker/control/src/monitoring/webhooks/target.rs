@@ -110,7 +110,9 @@ impl Target {
 
     /// Sends one message about `alarms`. Without any, it is the test message.
     pub(super) async fn send(&self, node: &str, alarms: &[Alarm]) -> Result<(), Failure> {
-        let (mut url, secret) = self.secrets.clone().map_err(|message| Failure {
+        let allowed = broker_net::check_outbound().map_err(str::to_owned);
+        let secrets = allowed.and_then(|()| self.secrets.clone());
+        let (mut url, secret) = secrets.map_err(|message| Failure {
             message,
             retry_after: None,
         })?;

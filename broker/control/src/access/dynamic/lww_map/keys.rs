@@ -11,6 +11,7 @@
 //! | 0xFF, position 8 | ID of the log that the change came from 16, key |
 
 use store_model::LwwTimestamp;
+use store_rocks::KvTable;
 
 use super::Clock;
 
@@ -18,7 +19,7 @@ use super::Clock;
 pub(super) const TOMBSTONE: u8 = 0xFB;
 pub(super) const CLOCK: u8 = 0xFC;
 pub(super) const READ_POSITION: u8 = 0xFD;
-const VERSION: u8 = 0xFE;
+const VERSION: u8 = KvTable::VERSION_PREFIX;
 const CHANGE_LOG: u8 = 0xFF;
 
 /// The random ID of a change log.

@@ -59,6 +59,7 @@ fn healthy() -> Sampled {
 fn snapshot() -> Snapshot {
     Snapshot {
         restore: None,
+        unconfirmed: None,
         usage: Vec::new(),
         queued_for_bridges: 0,
         not_ready: None,

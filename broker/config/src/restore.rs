@@ -1,0 +1,363 @@
+//! What the restore of an archive does to the run-time settings.
+//!
+//! Access control keeps its present state, because an older one may admit somebody who was locked out since. Only deleted
+//! authenticators and ACL sources return.
+
+use core::fmt;
+
+use serde_json::Value;
+
+use crate::{Change, Changes, FileSnapshot, Scope, is_at_or_below, written_values};
+
+/// The sections that decide who may connect, and what it may do.
+const ACCESS: [&str; 10] = [
+    "api",
+    "authentication",
+    "authorization",
+    "banned",
+    "dashboard",
+    "exhook",
+    "gateway",
+    "listeners",
+    "plugins",
+    "tenants",
+];
+
+/// What becomes of the settings that a broker has already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PresentSettings {
+    /// They stay, and none of the archive is taken.
+    Keep,
+    /// See [`Changes::merged_with`].
+    Merge,
+    /// Those of the archive take their place.
+    Replace,
+}
+
+/// How an archive is restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestoreMode {
+    /// The rule for all but access control.
+    pub present: PresentSettings,
+    /// Whether access control returns to the state of the archive.
+    pub include_access: bool,
+    /// Whether the node belongs to a cluster, whose replicated settings no restore changes.
+    pub is_member: bool,
+}
+
+/// The settings after a restore, and how they differ. It displays as lines for the operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestorePlan {
+    /// The new run-time changes.
+    pub changes: Changes,
+    /// The keys that get another value.
+    pub restored: Vec<String>,
+    /// The keys that lose their run-time value.
+    pub removed: Vec<String>,
+    /// The keys that stay as they are, although the archive differs.
+    pub kept: Vec<String>,
+    /// The outside systems that the new settings write to or take messages from.
+    pub outside: Vec<String>,
+    include_access: bool,
+}
+
+impl RestorePlan {
+    /// Plans a restore. Without `present` settings, all are taken from the archive. Without the configuration `file`, nobody
+    /// knows which authenticators and ACL sources were deleted, and none returns.
+    #[must_use]
+    pub fn new(
+        file: Option<&FileSnapshot>,
+        present: Option<&Changes>,
+        archived: &Changes,
+        mode: RestoreMode,
+        environment: impl IntoIterator<Item = (String, String)>,
+    ) -> Self {
+        let changes = match present {
+            None => archived.clone(),
+            Some(present) if mode.present == PresentSettings::Keep => present.clone(),
+            Some(present) => merged(file, present, archived, mode),
+        };
+        let (no_file, no_changes) = (FileSnapshot::default(), Changes::default());
+        let present = present.unwrap_or(&no_changes);
+        let value = |of: &Changes, key: &str| of.0.get(key).map(|it| it.value.clone());
+        let mut kept = [
+            archived.keys_not_in(&changes),
+            changes.keys_not_in(archived),
+        ]
+        .concat();
+        kept.retain(|key| value(&changes, key) == value(present, key));
+        kept.sort_unstable();
+        kept.dedup();
+        let mut removed = present.keys_not_in(&changes);
+        removed.retain(|key| !changes.0.contains_key(*key));
+        let [restored, removed, kept] = [changes.keys_not_in(present), removed, kept]
+            .map(|keys| keys.into_iter().map(str::to_owned).collect::<Vec<_>>());
+        let values = written_values(file.unwrap_or(&no_file), &changes, environment);
+        Self {
+            changes,
+            restored,
+            removed,
+            kept,
+            outside: outside_systems(&values),
+            include_access: mode.include_access,
+        }
+    }
+}
+
+impl fmt::Display for RestorePlan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let lists = [
+            ("settings restored", &self.restored),
+            ("settings removed", &self.removed),
+            ("settings kept, although the archive differs", &self.kept),
+            ("outside systems", &self.outside),
+        ];
+        for (title, keys) in lists.into_iter().filter(|it| !it.1.is_empty()) {
+            writeln!(f, "{title}: {}", keys.join(", "))?;
+        }
+        f.write_str(if self.include_access {
+            "MQTT users, ACL rules and bans: replaced by those of the archive, with old passwords and what was deleted since"
+        } else {
+            "MQTT users, ACL rules and bans: kept, and deleted ones stay deleted; only the archive's other ones are added"
+        })
+    }
+}
+
+fn merged(
+    file: Option<&FileSnapshot>,
+    present: &Changes,
+    archived: &Changes,
+    mode: RestoreMode,
+) -> Changes {
+    // The replicated configuration of this node's cluster is newer than its archived values.
+    let mut scopes = present.0.values().map(|change| change.scope);
+    let shared = scopes.find(|scope| mode.is_member && matches!(scope, Scope::Cluster(_)));
+    let mut taken = archived.clone();
+    taken.0.retain(|_, change| Some(change.scope) != shared);
+    let is_access = |key: &str| ACCESS.iter().any(|section| is_at_or_below(key, section));
+    let mut kept = present.clone();
+    kept.0.retain(|key, change| {
+        let stays = if is_access(key) {
+            !mode.include_access
+        } else {
+            mode.present == PresentSettings::Merge
+        };
+        stays || Some(change.scope) == shared
+    });
+    if mode.include_access {
+        return kept.merged_with(&taken);
+    }
+    taken.0.retain(|key, _| !is_access(key));
+    let mut merged = kept.merged_with(&taken);
+    if let Some(file) = file.filter(|_| !mode.is_member) {
+        return_deleted_providers(&mut merged, file, archived);
+    }
+    merged
+}
+
+/// Puts the authenticators and ACL sources of the archive that `changes` lack back into their lists.
+fn return_deleted_providers(changes: &mut Changes, file: &FileSnapshot, archived: &Changes) {
+    let values = |changes: &Changes| written_values(file, changes, []);
+    let (now, then) = (values(changes), values(archived));
+    let gateways = names(&now["gateway"]).map(|name| format!("gateway.{name}.authentication"));
+    let lists = ["authentication", "authorization.sources"].map(str::to_owned);
+    for key in lists.into_iter().chain(gateways) {
+        let list = |values: &Value| {
+            let found = key.split('.').fold(values, |it, name| &it[name]);
+            let single = found.is_object().then(|| vec![found.clone()]);
+            single
+                .or_else(|| found.as_array().cloned())
+                .unwrap_or_default()
+        };
+        let entries = with_deleted(list(&now), list(&then));
+        let mut all = changes.0.iter().chain(&archived.0);
+        let origin = all.find(|(other, _)| is_at_or_below(&key, other));
+        let Some((_, origin)) = origin.filter(|_| entries != list(&now)) else {
+            continue;
+        };
+        let change = Change {
+            value: Value::Array(entries.clone()).to_string(),
+            by: "restore".to_owned(),
+            ..origin.clone()
+        };
+        // A list that equals the file's needs no override.
+        changes.reset(&key);
+        if list(&values(changes)) != entries {
+            changes.set(key, change);
+        }
+    }
+}
+
+/// The `present` entries, and those of the archive that have no equal or edited successor, each after its predecessor.
+fn with_deleted(present: Vec<Value>, archived: Vec<Value>) -> Vec<Value> {
+    // Each entry, with the index of the archived one that it stems from.
+    let mut entries: Vec<(Value, Option<usize>)> =
+        present.into_iter().map(|entry| (entry, None)).collect();
+    for must_be_equal in [true, false] {
+        for (index, old) in archived.iter().enumerate() {
+            let is_successor =
+                |new: &Value| new == old || (!must_be_equal && kind(new) == kind(old));
+            if entries.iter().all(|it| it.1 != Some(index))
+                && let Some(entry) = entries
+                    .iter_mut()
+                    .find(|it| it.1.is_none() && is_successor(&it.0))
+            {
+                entry.1 = Some(index);
+            }
+        }
+    }
+    let mut next = 0;
+    for (index, old) in archived.into_iter().enumerate() {
+        let found = entries.iter().position(|it| it.1 == Some(index));
+        if found.is_none() {
+            entries.insert(next, (old, None));
+        }
+        next = found.unwrap_or(next) + 1;
+    }
+    entries.into_iter().map(|it| it.0).collect()
+}
+
+/// The fields of an authenticator or ACL source that no edit changes.
+fn kind(entry: &Value) -> [&str; 3] {
+    let fields = [
+        ("mechanism", "password_based"),
+        ("backend", "file"),
+        ("type", ""),
+    ];
+    fields.map(|(name, default)| entry[name].as_str().unwrap_or(default))
+}
+
+/// The names of the objects in an object.
+fn names(section: &Value) -> impl Iterator<Item = &String> {
+    let fields = section.as_object().into_iter().flatten();
+    fields.filter(|it| it.1.is_object()).map(|it| it.0)
+}
+
+fn outside_systems(values: &Value) -> Vec<String> {
+    let enable = |it: &Value| it["enable"].to_string().trim_matches('"').parse::<bool>();
+    let is_enabled = |it: &Value| enable(it).unwrap_or(true);
+    let mut all = Vec::new();
+    for kind in names(&values["connectors"]) {
+        let connectors = &values["connectors"][kind];
+        let enabled = names(connectors).filter(|name| is_enabled(&connectors[*name]));
+        all.extend(enabled.map(|name| format!("connector {kind}:{name}")));
+    }
+    let webhooks = &values["alarms"]["webhooks"];
+    let enabled = names(webhooks).filter(|name| is_enabled(&webhooks[*name]));
+    all.extend(enabled.map(|name| format!("webhook {name}")));
+    let servers = values["exhook"]["servers"].as_array().into_iter().flatten();
+    let servers = servers.filter(|it| is_enabled(it));
+    let enabled = servers.filter_map(|it| it["name"].as_str());
+    all.extend(enabled.map(|name| format!("ExHook server {name}")));
+    let exporters = [
+        ("StatsD", &values["statsd"]),
+        ("OpenTelemetry metrics", &values["opentelemetry"]["metrics"]),
+        ("OpenTelemetry logs", &values["opentelemetry"]["logs"]),
+    ];
+    let enabled = exporters.into_iter().filter(|it| enable(it.1) == Ok(true));
+    all.extend(enabled.map(|it| it.0.to_owned()));
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::Origin;
+    use crate::document::parse_value;
+
+    const MERGE: RestoreMode = RestoreMode {
+        present: PresentSettings::Merge,
+        include_access: false,
+        is_member: false,
+    };
+
+    fn changes(values: &[(&str, &str)]) -> Changes {
+        let change = |(key, value): &(&str, &str)| {
+            let change = Change {
+                value: (*value).to_owned(),
+                by: "restore".to_owned(),
+                at: String::new(),
+                scope: Scope::Inherited,
+            };
+            ((*key).to_owned(), change)
+        };
+        Changes(values.iter().map(change).collect())
+    }
+
+    fn plan(file: &str, present: &Changes, archived: &Changes, mode: RestoreMode) -> RestorePlan {
+        let file = FileSnapshot(Some(parse_value(file, &Origin::Default).unwrap()));
+        RestorePlan::new(Some(&file), Some(present), archived, mode, [])
+    }
+
+    #[test]
+    fn access_settings_stay_unless_they_are_asked_for() {
+        let archived = changes(&[
+            ("api.keys.leaked", "{}"),
+            ("authorization.no_match", "allow"),
+            ("dashboard.users.ada", "{password_hash = old}"),
+            ("listeners.tcp.open", "{bind = 1}"),
+            ("mqtt.max_inflight", "7"),
+        ]);
+        let access = [
+            ("authentication", "[{backend = built_in_database}]"),
+            ("dashboard.users.ada", "{password_hash = new}"),
+        ];
+        let present = changes(&[access[0], access[1], ("log.level", "debug")]);
+        let merged = plan("{}", &present, &archived, MERGE);
+        assert_eq!(merged.restored, ["mqtt.max_inflight"]);
+        assert!(merged.removed.is_empty() && merged.kept.len() == 6);
+        let mut mode = RestoreMode {
+            present: PresentSettings::Replace,
+            ..MERGE
+        };
+        let replaced = plan("{}", &present, &archived, mode);
+        let expected = changes(&[access[0], access[1], ("mqtt.max_inflight", "7")]);
+        assert_eq!(replaced.changes, expected);
+        assert_eq!(replaced.removed, ["log.level"]);
+        mode.include_access = true;
+        assert_eq!(plan("{}", &present, &archived, mode).changes, archived);
+    }
+
+    #[test]
+    fn a_deleted_list_of_the_file_returns() {
+        let file = "{authentication = [{backend = http}], authorization.sources = [{type = file}]}";
+        let present = changes(&[
+            ("authentication", "[]"),
+            ("authorization", "{sources = []}"),
+        ]);
+        let restored = plan(file, &present, &Changes::default(), MERGE).changes;
+        let expected = [
+            ("authorization", "{sources = []}"),
+            ("authorization.sources", r#"[{"type":"file"}]"#),
+        ];
+        assert_eq!(restored, changes(&expected));
+    }
+
+    #[test]
+    fn deleted_entries_return_to_their_places_and_edited_ones_stay() {
+        let entry = |kind: &str, version: u8| json!({"type": kind, "version": version});
+        let [first, second, edited] = [entry("http", 1), entry("http", 2), entry("file", 2)];
+        let archived = vec![
+            first.clone(),
+            second.clone(),
+            entry("file", 1),
+            entry("ldap", 1),
+        ];
+        let present = vec![second.clone(), edited.clone(), entry("redis", 1)];
+        let expected = [first, second, edited, entry("ldap", 1), entry("redis", 1)];
+        assert_eq!(with_deleted(present, archived), expected);
+    }
+
+    #[test]
+    fn enabled_outside_systems_of_the_file_and_the_archive_are_listed() {
+        let file = "{statsd.enable = true, connectors.mqtt.off.enable = false}";
+        let archived = changes(&[
+            ("alarms.webhooks.chat", "{preset = slack}"),
+            ("connectors.http.office", "{url = x}"),
+        ]);
+        let outside = plan(file, &Changes::default(), &archived, MERGE).outside;
+        assert_eq!(outside, ["connector http:office", "webhook chat", "StatsD"]);
+    }
+}
