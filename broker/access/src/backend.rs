@@ -117,11 +117,16 @@ impl BackendQuery {
             decoy.note_guess();
         }
         let is_user = self.template.verifies_username();
+        let backend_key = self.template.user_key();
         match answer {
             Some(Answer::Allow(grant)) if grant.expires_at.is_some_and(|at| at <= context.now) => {
                 Outcome::Deny(Refusal::STALE)
             }
-            Some(Answer::Allow(grant)) => Outcome::Allow(Grant { is_user, ..grant }),
+            Some(Answer::Allow(grant)) => Outcome::Allow(Grant {
+                is_user,
+                backend_key,
+                ..grant
+            }),
             Some(Answer::Deny) => Outcome::Deny(Refusal::UNKNOWN),
             Some(Answer::User(user)) => {
                 let mut stored = core::iter::once(&user.password).chain(&user.alternatives);
@@ -134,6 +139,7 @@ impl BackendQuery {
                 }
                 Outcome::Allow(Grant {
                     is_user,
+                    backend_key,
                     superuser: user.superuser,
                     ..Grant::default()
                 })

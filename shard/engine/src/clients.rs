@@ -19,6 +19,7 @@ mod deliver;
 mod delivery_acl;
 mod delivery_filter;
 mod delivery_rate;
+mod denied;
 
 mod diagnostics;
 mod expiry;
@@ -26,6 +27,7 @@ mod gaps;
 pub(crate) mod limit;
 mod listeners;
 mod memory;
+mod origin;
 mod pending;
 mod persistent;
 mod retained_replay;
@@ -80,10 +82,12 @@ pub(crate) use self::backpressure::{ActiveBlock, Backpressure};
 pub(crate) use self::connection::{Connection, UNARMED};
 pub(crate) use self::dedup::served;
 pub(crate) use self::deliver::Delivered;
+pub(crate) use self::denied::DeniedSubscriptions;
 pub(crate) use self::diagnostics::{Refusal, topic_of, waited};
 pub(crate) use self::expiry::expiry_reason;
 pub(crate) use self::ingress::{API_CLIENT, Author};
 pub(crate) use self::listeners::{Drain, Listeners};
+pub(crate) use self::origin::{Origin, Owner};
 pub(crate) use self::pending::{
     Authorization, Authorized, EnhancedAuth, PendingPacket, Prefetching, ResumeCheck, Wait,
 };

@@ -45,7 +45,7 @@ pub struct ClientSession {
     pub detached_at: Option<UnixMillis>,
     /// The zone whose limits apply; empty if none.
     pub zone: Box<str>,
-    /// In new records it only holds the [`ExpirySource`].
+    /// In new records it only holds the [`ExpirySource`], and whether the user name is that of an account.
     pub legacy: LegacyOwnership,
 }
 
@@ -92,10 +92,23 @@ impl ExpirySource {
     }
 }
 
+/// Marks the session of an account. No cluster has used this lane, and every release reads it.
+const ACCOUNT_LANE: u8 = u8::MAX;
+
+impl LegacyOwnership {
+    /// The marks of a new record.
+    #[must_use]
+    pub fn new(source: ExpirySource, is_of_account: bool) -> Self {
+        Self {
+            epoch: source.epoch(),
+            lane: is_of_account.then_some(ACCOUNT_LANE),
+        }
+    }
+}
+
 impl From<ExpirySource> for LegacyOwnership {
     fn from(source: ExpirySource) -> Self {
-        let epoch = source.epoch();
-        Self { epoch, lane: None }
+        Self::new(source, false)
     }
 }
 
@@ -107,6 +120,12 @@ impl ClientSession {
             legacy: ExpirySource::Import.into(),
             ..Self::default()
         }
+    }
+
+    /// Whether an authenticator has looked up `username` as an account. False if 0.6.0 or earlier wrote the record.
+    #[must_use]
+    pub fn is_of_account(&self) -> bool {
+        self.legacy.lane == Some(ACCOUNT_LANE)
     }
 
     /// Who has chosen `expiry_s`.

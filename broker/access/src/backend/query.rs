@@ -1,7 +1,7 @@
 //! Templates and requests for every kind of backend.
 
 use ring::digest;
-use shard_engine::ClientAttributes;
+use shard_engine::{ClientAttributes, UserKey};
 
 use super::ldap::{LdapRequest, LdapTemplate};
 use super::mongo::{MongoRequest, MongoTemplate};
@@ -122,6 +122,17 @@ impl QueryTemplate {
         };
         let is_unambiguous = matches!(self, Self::Http(_)) || !self.has(is_other);
         self.has(Variable::is_username) && is_unambiguous
+    }
+
+    /// The field by which the backend looks up an account. An HTTP service may accept any name, such as a token.
+    pub(crate) fn user_key(&self) -> Option<UserKey> {
+        if matches!(self, Self::Http(_)) {
+            None
+        } else if self.verifies_username() {
+            Some(UserKey::Username)
+        } else {
+            self.is_keyed_by_client_id().then_some(UserKey::ClientId)
+        }
     }
 
     /// Whether the query uses the client ID and not the user name.

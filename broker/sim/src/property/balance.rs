@@ -28,7 +28,7 @@ pub(super) fn check(plan: &Plan, missed: u64, discards: &Discards) -> Checked {
             settings.waiting_bytes_max < default.waiting_bytes_max,
         ),
         // With an ACL, a session loses what is queued for a filter that it has unsubscribed from.
-        (Discard::Revoked, !settings.access.permits_all()),
+        (Discard::NotSubscribed, !settings.access.permits_all()),
         (Discard::SlowConsumer, plan.has_slow_consumers()),
     ];
     allowed.extend(limits.iter().filter(|it| it.1).map(|it| it.0));

@@ -200,8 +200,8 @@ fn check_missing(
     let kept = windows
         .iter()
         .filter(|(it, _)| it.is_stored && it.session.is_abandoned);
-    let counted =
-        counters.discards.count(Discard::GroupQos2) + counters.discards.count(Discard::Revoked);
+    let counted = counters.discards.count(Discard::GroupQos2)
+        + counters.discards.count(Discard::NotSubscribed);
     ensure(
         lost <= counted + overflowed + kept.count() as u64 * u64::from(window),
         "shared",

@@ -230,6 +230,8 @@ pub struct Grant {
     pub superuser: bool,
     /// The field that names its user, if that is in the built-in database or a user file, and so can be revoked.
     pub user_key: Option<UserKey>,
+    /// The field by which an external database or directory has looked up its user.
+    pub backend_key: Option<UserKey>,
     /// Per-client ACL rules, evaluated before all others.
     pub rules: Option<Arc<dyn AclRules>>,
     /// The rules of its client ID and user name in the built-in database. Set by the shard.
@@ -284,6 +286,8 @@ pub(crate) struct Granted {
     pub(crate) is_user: bool,
     /// See [`Grant::user_key`].
     pub(crate) user_key: Option<UserKey>,
+    /// See [`Grant::backend_key`].
+    pub(crate) backend_key: Option<UserKey>,
     /// The version of the [`super::RevokedUsers`] when authentication began.
     pub(crate) revocations: u32,
     /// The full grant, if it holds more than these fields.
@@ -307,6 +311,11 @@ impl Granted {
     pub(crate) fn apply<'a>(&'a self, connect: &Connect<'a>) -> Connect<'a> {
         let full = self.full.as_deref();
         full.map_or(*connect, |grant| grant.apply(connect))
+    }
+
+    /// The field by which an authenticator has looked up an account. Its value is the same at each login.
+    pub(crate) fn account(&self) -> Option<UserKey> {
+        self.user_key.or(self.backend_key)
     }
 
     /// The client ID override, if any.
@@ -358,6 +367,7 @@ impl From<Grant> for Granted {
         Self {
             is_user: grant.is_user,
             user_key: grant.user_key,
+            backend_key: grant.backend_key,
             revocations: 0,
             full: has_more.then(|| Arc::new(grant)),
         }

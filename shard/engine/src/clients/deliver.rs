@@ -35,7 +35,10 @@ impl Clients {
         now: Instant,
         out: &mut Outputs,
     ) -> Delivered {
-        if self.withhold(key, envelope.message().topic) {
+        if self
+            .withhold(key, envelope.message().topic, options)
+            .is_some()
+        {
             return Delivered::Done;
         }
         let Some(session) = self.sessions.get_mut(key) else {
@@ -241,11 +244,12 @@ impl Clients {
             ..DeliveryOptions::of(&delivery, &ids)
         };
         let stored = self.stored(key).filter(|_| delivery.record().is_some());
-        let is_withheld = self.withhold(key, message.topic());
-        if is_withheld && options.qos != Qos::AtMostOnce {
-            self.discard(key, Discard::Revoked, 1);
+        let withheld = self.withhold(key, message.topic(), &options);
+        if withheld == Some(Discard::NotSubscribed) && options.qos != Qos::AtMostOnce {
+            self.discard(key, Discard::NotSubscribed, 1);
         }
-        let is_dropped = is_withheld || self.discard_if_too_large(connection, &options, &envelope);
+        let is_dropped =
+            withheld.is_some() || self.discard_if_too_large(connection, &options, &envelope);
         if options.qos == Qos::AtMostOnce || is_dropped {
             if let Some(number) = stored {
                 self.write_removal(number, &delivery, None);

@@ -1,31 +1,36 @@
-//! Authorization at delivery, for subscriptions that were granted although the ACL denies some of their topics.
+//! Authorization at delivery, for subscriptions that the ACL denies, or that were granted although it denies some of their topics.
 //!
 //! Nothing about them is stored or replicated. A session's subscriptions are authorized whenever a client resumes it, which
-//! finds the filtered ones again, and every queued message is checked when it is sent.
+//! finds the denied and the filtered ones again, and every queued message is checked when it is sent.
 
 use std::sync::Arc;
 
+use shard_topics::{Group, GroupId, Member, SubscriptionId};
 use wire_message::{FilterRef, FilterTarget, Qos, TopicFilter, TopicRef};
 
-use super::{Clients, Connection};
+use super::{Clients, Connection, DeniedSubscriptions, Session};
 use crate::access::{AclAction, Permission, Principal};
 use crate::interface::{Cause, OwnedPrincipal};
 use crate::key::SessionKey;
 use crate::limits::FILTERED_SUBSCRIPTIONS_MAX;
+use crate::metrics::Discard;
+use crate::routing::DeliveryOptions;
 
-/// The filtered subscriptions of a shard's sessions, by session index. Empty until there is one.
+/// The filtered and denied subscriptions of a shard's sessions, by session index. Empty until there is one.
 #[derive(Debug, Default)]
 pub(crate) struct FilteredSessions(Vec<Option<Box<Filtered>>>);
 
-/// The filtered subscriptions of a session's latest connection.
+/// The filtered and denied subscriptions of a session's latest connection.
 #[derive(Debug, Default)]
 struct Filtered {
-    /// Their effective filters. These outlive an UNSUBSCRIBE, because their messages may still be queued.
+    /// The effective filters of the filtered ones. These outlive an UNSUBSCRIBE, because their messages may still be queued.
     listed: Vec<(TopicFilter, Qos)>,
     /// The QoS levels of those that did not fit into the list, which count as matching every topic.
     unlisted: Vec<Qos>,
     /// The client and its mount point while it is offline, so that denied messages take no room in its queue.
     offline: Option<(OwnedPrincipal, Box<str>)>,
+    /// Only while the client is connected, so that a denial that is lifted in its absence costs it nothing.
+    denied: Option<Box<DeniedSubscriptions>>,
 }
 
 impl FilteredSessions {
@@ -43,12 +48,51 @@ impl FilteredSessions {
         Some(&mut self.find_mut(key)?.offline.as_mut()?.0)
     }
 
-    fn add(&mut self, key: SessionKey, filter: FilterRef<'_>, qos: Qos) {
+    fn denied(&self, key: SessionKey) -> Option<&DeniedSubscriptions> {
+        self.find(key)?.denied.as_deref()
+    }
+
+    /// The denials of a session that has some. They must learn of each change of its subscriptions.
+    pub(crate) fn denied_mut(&mut self, key: SessionKey) -> Option<&mut DeniedSubscriptions> {
+        self.find_mut(key)?.denied.as_deref_mut()
+    }
+
+    pub(crate) fn has_denied(&self, key: SessionKey) -> bool {
+        self.denied(key).is_some()
+    }
+
+    pub(crate) fn is_denied(&self, key: SessionKey, id: SubscriptionId) -> bool {
+        self.denied(key).is_some_and(|it| it.contains(id))
+    }
+
+    /// Whether a delivery for `group` is for a denied member.
+    pub(crate) fn is_denied_member(&self, key: SessionKey, group: Option<u32>) -> bool {
+        group.is_some_and(|bits| self.is_denied(key, GroupId::from_bits(bits).into()))
+    }
+
+    /// Ends the denials of a session. Returns whether it has filtered subscriptions.
+    fn clear_denied(&mut self, key: SessionKey) -> bool {
+        let Some(filtered) = self.find_mut(key) else {
+            return false;
+        };
+        filtered.denied = None;
+        let is_filtered = !filtered.listed.is_empty();
+        if !is_filtered {
+            self.remove(key);
+        }
+        is_filtered
+    }
+
+    fn find_or_insert(&mut self, key: SessionKey) -> &mut Filtered {
         let index = key.index() as usize;
         if self.0.len() <= index {
             self.0.resize_with(index + 1, || None);
         }
-        let session = self.0[index].get_or_insert_default();
+        self.0[index].get_or_insert_default()
+    }
+
+    fn add(&mut self, key: SessionKey, filter: FilterRef<'_>, qos: Qos) {
+        let session = self.find_or_insert(key);
         let mut listed = session.listed.iter_mut();
         if let Some((_, known)) = listed.find(|(it, _)| it.as_str() == filter.as_str()) {
             *known = qos;
@@ -124,9 +168,9 @@ impl Clients {
         })
     }
 
-    /// Keeps the identity of a disconnecting client that has filtered subscriptions.
+    /// Ends the denials of a disconnecting client, and keeps its identity if it has filtered subscriptions.
     pub(crate) fn keep_filtering_offline(&mut self, key: SessionKey, connection: &Connection) {
-        if self.filtered.find(key).is_some() {
+        if self.filtered.clear_denied(key) {
             let principal = self.offline_principal(key, connection);
             if let Some(filtered) = self.filtered.find_mut(key) {
                 let mount = self.sessions.get(key).map(|it| it.mount().into());
@@ -151,25 +195,98 @@ impl Clients {
         Some(principal)
     }
 
-    /// Whether a message must be withheld from a session. If so, it is counted.
-    #[inline]
-    pub(super) fn withhold(&mut self, key: SessionKey, topic: TopicRef<'_>) -> bool {
-        let is_withheld = self.filtered.find(key).is_some() && self.is_filtered_out(key, topic);
-        if is_withheld {
-            self.count_filtered(key, topic);
+    /// Denies a connected client's subscription. At its first denial, `all` lists the session's subscriptions.
+    pub(crate) fn start_denying(
+        &mut self,
+        key: SessionKey,
+        id: SubscriptionId,
+        all: impl FnOnce(&Session) -> DeniedSubscriptions,
+    ) {
+        if let Some(session) = self.sessions.get(key) {
+            let denied = &mut self.filtered.find_or_insert(key).denied;
+            denied
+                .get_or_insert_with(|| Box::new(all(session)))
+                .deny(id);
+            self.update_plain(key);
         }
-        is_withheld
+    }
+
+    /// Lifts the denial of a subscription, if there is one.
+    pub(crate) fn stop_denying(&mut self, key: SessionKey, id: SubscriptionId) {
+        if let Some(denied) = self.filtered.denied_mut(key)
+            && denied.allow(id)
+            && denied.is_empty()
+        {
+            self.filtered.clear_denied(key);
+            self.update_plain(key);
+        }
+    }
+
+    /// A member that can keep a message for a group that has none online, if some of them are denied.
+    #[cold]
+    pub(crate) fn substitute_member(&self, id: GroupId, group: &Group) -> Option<Member> {
+        if self.filtered.0.is_empty() {
+            return None;
+        }
+        let is_denied = |member: &Member| {
+            let key = self.session_key(member.session);
+            self.filtered.is_denied(key, id.into())
+        };
+        let members = group.members();
+        members.iter().find(|it| is_denied(it))?;
+        members.iter().find(|it| !is_denied(it)).copied()
+    }
+
+    /// Why a message must be withheld from a session, if it must. It is then counted, as a loss if its subscription is denied.
+    #[inline]
+    pub(super) fn withhold(
+        &mut self,
+        key: SessionKey,
+        topic: TopicRef<'_>,
+        options: &DeliveryOptions<'_>,
+    ) -> Option<Discard> {
+        self.filtered.find(key)?;
+        self.count_withheld(key, topic, options)
     }
 
     #[cold]
-    fn count_filtered(&mut self, key: SessionKey, topic: TopicRef<'_>) {
-        self.counters.delivery_filtered += 1;
+    #[inline(never)]
+    fn count_withheld(
+        &mut self,
+        key: SessionKey,
+        topic: TopicRef<'_>,
+        options: &DeliveryOptions<'_>,
+    ) -> Option<Discard> {
+        let reason = self.withholding_reason(key, topic, options.group)?;
+        if reason == Discard::Revoked {
+            self.counters.count_revoked(1);
+            self.discard(key, reason, u64::from(options.qos != Qos::AtMostOnce));
+        } else {
+            self.counters.delivery_filtered += 1;
+        }
         self.note(key, Cause::DeliveryFiltered, Some(topic.as_str()));
+        Some(reason)
+    }
+
+    /// Whether a delivery is for a denied subscription, or is filtered out of a granted one.
+    pub(crate) fn withholding_reason(
+        &self,
+        key: SessionKey,
+        topic: TopicRef<'_>,
+        group: Option<u32>,
+    ) -> Option<Discard> {
+        let filtered = &self.filtered;
+        if filtered.is_denied_member(key, group)
+            || filtered.denied(key).is_some_and(|it| it.covers(topic))
+        {
+            return Some(Discard::Revoked);
+        }
+        self.is_filtered_out(key, topic)
+            .then_some(Discard::NotSubscribed)
     }
 
     /// Whether a topic matches a filtered subscription, and the client may not subscribe to it.
-    #[inline(never)]
-    pub(crate) fn is_filtered_out(&self, key: SessionKey, topic: TopicRef<'_>) -> bool {
+    fn is_filtered_out(&self, key: SessionKey, topic: TopicRef<'_>) -> bool {
         let Some(filtered) = self.filtered.find(key) else {
             return false;
         };
@@ -190,10 +307,19 @@ impl Clients {
 
     fn start_filtering(&mut self, key: SessionKey, filter: FilterRef<'_>, qos: Qos) {
         self.filtered.add(key, filter, qos);
+        self.update_plain(key);
+    }
+
+    /// Decides whether a session's connection is plain. The fast path copies packets to those without a check.
+    #[inline]
+    pub(crate) fn update_plain(&mut self, key: SessionKey) {
         let connection = self.connection_of(key);
         if let Some(connection) = connection.and_then(|it| self.connections.get_mut(it)) {
-            // The fast path copies packets to plain connections without a check.
-            connection.plain = false;
+            connection.plain = !connection.mounted
+                && connection.packet_bytes_max == u32::MAX
+                && connection.topic_alias_max == 0
+                && !connection.is_delivery_limited()
+                && self.filtered.find(key).is_none();
         }
     }
 
@@ -202,6 +328,25 @@ impl Clients {
         let Some((principal, mount)) = self.principal_and_mount(key) else {
             return Verdict::Undecided;
         };
+        self.verdict_for((&principal, mount), filter, qos)
+    }
+
+    /// Whether a client with this identity and mount point would be granted a denied filter with filtering.
+    pub(crate) fn may_filter(
+        &self,
+        client: (&Principal<'_>, &str),
+        filter: FilterRef<'_>,
+        qos: Qos,
+    ) -> bool {
+        self.verdict_for(client, filter, qos) == Verdict::Filter
+    }
+
+    fn verdict_for(
+        &self,
+        (principal, mount): (&Principal<'_>, &str),
+        filter: FilterRef<'_>,
+        qos: Qos,
+    ) -> Verdict {
         let Some(filter) = self.settings.acl_topic(filter.as_str(), mount) else {
             return Verdict::Refuse;
         };
@@ -209,10 +354,10 @@ impl Clients {
             self.authorizer.policy(),
             AclAction::Subscribe { filter, qos },
         );
-        match policy.permit(&principal, &action) {
+        match policy.permit(principal, &action) {
             Permission::Allow => Verdict::Allow,
             Permission::Undecided => Verdict::Undecided,
-            _ if policy.may_filter(&principal, &action) => Verdict::Filter,
+            _ if policy.may_filter(principal, &action) => Verdict::Filter,
             Permission::Deny | Permission::Disconnect => Verdict::Refuse,
         }
     }

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use store_model::ClientSession;
 use wire_message::ClientId;
 use wire_mqtt::Connect;
 
 use super::connection::Connection;
-use super::{Clients, Identity, Placeholders, rewrite_and_mount};
+use super::{Clients, Identity, Owner, Placeholders, rewrite_and_mount};
 use crate::access::{Certificate, Granted, Principal};
 use crate::key::ConnectionKey;
 use crate::settings::RewriteAction;
@@ -39,6 +40,16 @@ impl Clients {
             mount,
             grant: granted.clone(),
         }
+    }
+
+    /// The owner of a session whose client has this user name.
+    pub(crate) fn owner(&self, username: Option<&str>, is_account: bool) -> Option<Owner> {
+        Owner::of(username, is_account, self.seed)
+    }
+
+    /// The owner that a session's record names.
+    pub(crate) fn stored_owner(&self, record: &ClientSession) -> Option<Owner> {
+        self.owner(record.username.as_deref(), record.is_of_account())
     }
 
     /// The effective filters of a client's auto-subscriptions, which are exempt from the ACL.

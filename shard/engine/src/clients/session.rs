@@ -9,6 +9,7 @@ use wire_message::{ClientId, Instant, PublisherId};
 
 use super::connection::Connection;
 use super::listeners::Listeners;
+use super::origin::Origin;
 use super::retained_replay::RetainedReplays;
 use crate::access::{AclRequest, Grant, Granted, Principal};
 use crate::admission::TenantPermit;
@@ -37,8 +38,8 @@ pub(crate) struct Session {
     pub(crate) number: Number,
     /// When the next timer of the session fires, if one is armed.
     pub(crate) armed: Instant,
-    /// When it began, or was loaded after a restart or a leader change.
-    pub(crate) created_at: Instant,
+    /// When it began, and the user of its latest connection.
+    pub(crate) origin: Origin,
     /// When the connection was lost; meaningless while there is one.
     pub(crate) detached_at: Instant,
     /// The interval that was granted. [`super::Clients::expiry_of`] has the one in force.

@@ -138,6 +138,9 @@ impl Engine {
         if let Some(step) = self.acquire_in_cluster(key, client, out) {
             return Some(step);
         }
+        if let Some(step) = self.check_owner(key, connect, connecting, now, out) {
+            return Some(step);
+        }
         // Without a grant, it has no tenant.
         granted.full.as_ref()?;
         let (reason, limit) = self.clients.admit_to_tenant(client, granted).err()?;
@@ -145,6 +148,33 @@ impl Engine {
         self.auth_handler()
             .deny_connect(key, connect, connecting, why, out);
         self.clients.set_limit(key, limit);
+        Some(self.refuse_client(key, (connect, client), reason, now, out))
+    }
+
+    /// Refuses a client whose ID has another user's session, before that is resumed, taken over or discarded.
+    fn check_owner(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        connecting @ (client, _): (&ClientId, &Granted),
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Option<Step> {
+        let session = self.clients.find(client.as_str())?;
+        let mut handler = self.resume_handler();
+        let reason = match handler.is_foreign(key, connect, connecting, session, out) {
+            None => return Some(Step::Parked),
+            Some(Ok(false)) => return None,
+            Some(Err(reason)) => reason,
+            Some(Ok(true)) => {
+                let pending = self.clients.connections.get_mut(key)?.pending_mut();
+                pending.refusal_detail =
+                    Some("the session of this client ID belongs to another user".into());
+                let why = (DenyReason::Owner, ReasonCode::NotAuthorized);
+                self.auth_handler()
+                    .deny_connect(key, connect, connecting, why, out)
+            }
+        };
         Some(self.refuse_client(key, (connect, client), reason, now, out))
     }
 

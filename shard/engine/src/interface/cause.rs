@@ -54,7 +54,7 @@ causes! {
     LimitReached = "limit_reached", "denial";
     /// The client is not authorized to subscribe to the filter
     SubscribeDenied = "subscribe_denied", "denial";
-    /// A subscription was revoked because changed ACL rules deny it
+    /// A subscription delivers nothing because the ACL denies it
     SubscriptionRevoked = "subscription_revoked", "denial";
     /// A message for the client was withheld because the ACL denies its topic
     DeliveryFiltered = "delivery_filtered", "denial";

@@ -48,6 +48,8 @@ pub enum DenyReason {
     Method,
     /// Re-authentication yielded a different identity.
     Name,
+    /// The client ID has a session that belongs to another user.
+    Owner,
     /// The connect rate of the client or its address is exceeded.
     ConnectRate,
     /// The client's ID, username or attributes are not valid for a topic placeholder.

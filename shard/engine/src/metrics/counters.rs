@@ -257,7 +257,7 @@ counters! {
     client_authenticate = "client.authenticate",
     /// Authorization requests for backends.
     client_authorize = "client.authorize",
-    /// Subscriptions revoked by a change of the ACL.
+    /// Subscriptions suspended because the ACL denies them.
     client_revoked = "client.revoked",
     /// Clients disconnected because their credentials expired.
     client_grant_expired = "client.grant_expired",

@@ -75,7 +75,9 @@ reasons! {
     /// The message exceeded the client's Maximum Packet Size
     TooLarge = "too_large", Requested;
     /// The ACL no longer allowed the subscription
-    Revoked = "revoked", Requested;
+    Revoked = "revoked", Loss;
+    /// The client had unsubscribed, or its subscription was granted without the topic
+    NotSubscribed = "not_subscribed", Requested;
     /// The link to an unreachable node was full
     NodeUnreachable = "node_unreachable", Loss;
     /// A member of a shared subscription ended its session during a QoS 2 delivery

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::io;
 
 use store_model::{
-    Answer, ExpirySource, Family, FlightStage, ImportItem, ImportRecord, ImportedSession, Number,
-    Read, Reader, SessionKind, Stored, StoredEntry, StoredSession, StreamHead, StreamItem,
-    WallClock, is_fully_stored,
+    Answer, ExpirySource, Family, FlightStage, ImportItem, ImportRecord, ImportedSession,
+    LegacyOwnership, Number, Read, Reader, SessionKind, Stored, StoredEntry, StoredSession,
+    StreamHead, StreamItem, WallClock, is_fully_stored,
 };
 use wire_message::Seed;
 
@@ -145,9 +145,10 @@ impl Walk<'_, '_> {
 
     fn session(&mut self, mut stored: StoredSession) -> io::Result<()> {
         if let SessionKind::Client(session) = &mut stored.kind {
-            // Only who has set the expiry interval carries over, not the epoch of an old cluster or the mark of a copy.
+            // Only the owner and who has set the expiry interval carry over, not the epoch of an old cluster or the mark of a copy.
             let source = Some(session.expiry_source()).filter(|it| *it != ExpirySource::Import);
-            session.legacy = source.unwrap_or(ExpirySource::Client).into();
+            let source = source.unwrap_or(ExpirySource::Client);
+            session.legacy = LegacyOwnership::new(source, session.is_of_account());
         }
         let (session, client) = (stored.number, stored.client.clone());
         let (mut released, mut received, mut sent) = (Vec::new(), Vec::new(), BTreeMap::new());

@@ -1,6 +1,6 @@
 //! SCRAM authentication with verifiers from an HTTP backend.
 
-use shard_engine::Grant;
+use shard_engine::{Grant, UserKey};
 
 use super::passwords::Candidate;
 use super::{Progress, Step};
@@ -69,6 +69,7 @@ impl ScramServer {
                 verifier: password.scram(hash),
                 grant: Grant {
                     is_user: true,
+                    backend_key: Some(UserKey::Username),
                     ..grant
                 },
                 is_from_backend: true,

@@ -105,6 +105,9 @@ fn explain(access: &AccessChain, denial: &Denial, request: Option<&AclRequest>) 
             "it requested an authentication method, but its listener has no authentication"
         }
         (DenyReason::Name, _) => "it re-authenticated as a different user",
+        (DenyReason::Owner, _) => {
+            "the session of its client ID belongs to another user name; to hand the ID over, end that session"
+        }
         (DenyReason::ConnectRate, _) => {
             "the connection rate limit for the client or its address is exceeded (`max_conn_rate_per_client`, `max_conn_rate_per_address` \
              of its listener)"

@@ -13,6 +13,7 @@ export const discardReasons = (): Record<string, string | undefined> => ({
   expired: t("The message expired"),
   too_large: t("The message exceeded the client's Maximum Packet Size"),
   revoked: t("The ACL no longer allowed the subscription"),
+  not_subscribed: t("The client had unsubscribed, or its subscription was granted without the topic"),
   node_unreachable: t("The link to an unreachable node was full"),
   group_qos2: t("A member of a shared subscription ended its session during a QoS 2 delivery"),
   stream_retention: t("A stream's retention removed the message"),

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use store_model::{
-    ClientSession, DelayedKey, Due, Number, Operation, PutSession, PutSubscription, PutWill,
-    SessionKind, Subscription, canonical_filter,
+    ClientSession, DelayedKey, Due, LegacyOwnership, Number, Operation, PutSession,
+    PutSubscription, PutWill, SessionKind, Subscription, canonical_filter,
 };
 use wire_message::{ClientId, Instant, Message, Qos};
 
@@ -35,6 +35,7 @@ impl Clients {
         };
         let clock = self.store.clock();
         let detached_at = session.connection.is_none();
+        let is_of_account = session.origin.owner().is_some_and(|it| it.is_account);
         let head = PutSession {
             session: session.number,
             client: session.client.clone(),
@@ -44,7 +45,7 @@ impl Clients {
                 expiry_s: session.expiry.interval_s(),
                 detached_at: detached_at.then(|| clock.at(session.detached_at)),
                 zone: self.listeners.stored_zone_name(session.zone).into(),
-                legacy: session.expiry_source.into(),
+                legacy: LegacyOwnership::new(session.expiry_source, is_of_account),
             }),
         };
         self.store.push(Operation::PutSession(Box::new(head)));

@@ -1,6 +1,6 @@
-//! Purging queued messages of subscriptions that have been revoked.
+//! Purging queued messages of subscriptions that have ended, or that the ACL denies.
 //!
-//! They are recognized by matching none of the client's subscriptions. So revoked subscriptions need not be remembered, and
+//! The former are recognized by matching none of the client's subscriptions. So ended subscriptions need not be remembered, and
 //! what is read from the disk later is dropped as well.
 
 use shard_session::Delivery;
@@ -24,7 +24,8 @@ pub(crate) struct PurgeHandler<'a> {
 
 impl PurgeHandler<'_> {
     /// Drops the messages queued in memory that match none of the session's subscriptions. MQTT 5.0
-    /// section 3.10.4 allows this for messages that have not been sent. Returns those of shared subscriptions instead.
+    /// section 3.10.4 allows this for messages that have not been sent. Returns those of shared subscriptions instead,
+    /// and those of the groups in which it is denied.
     pub(crate) fn purge(&mut self, key: SessionKey) -> Vec<Delivery> {
         let ((index, matches), seed) = (self.router.index_and_matches(), self.info.seed);
         let clients = &mut *self.clients;
@@ -33,18 +34,20 @@ impl PurgeHandler<'_> {
         };
         let (subscriptions, number) = (&session.subscriptions, session.number);
         let limits = &clients.settings.zone(session.zone).queue;
+        let filtered = &clients.filtered;
         let dropped = session.queue.take_all(limits, |delivery| {
             let topic = TopicKey::new(delivery.message().topic(), seed);
-            !matches_subscription(index, topic, matches, |id| {
-                subscriptions.contains(id.to_bits())
-            })
+            filtered.is_denied_member(key, delivery.group())
+                || !matches_subscription(index, topic, matches, |id| {
+                    subscriptions.contains(id.to_bits())
+                })
         });
         clients.queued -= dropped.len() as u64;
         let (returned, dropped): (Vec<_>, Vec<_>) =
             dropped.into_iter().partition(Delivery::has_group);
         clients.counters.count_revoked(dropped.len());
         let acknowledged = dropped.iter().filter(|it| it.qos() != Qos::AtMostOnce);
-        clients.discard(key, Discard::Revoked, acknowledged.count() as u64);
+        clients.discard(key, Discard::NotSubscribed, acknowledged.count() as u64);
         for delivery in &dropped {
             clients.write_removal(number, delivery, None);
         }
@@ -53,7 +56,7 @@ impl PurgeHandler<'_> {
 
     /// Withdraws a resumed session's in-flight messages that match no subscription and whose topic
     /// the client may not subscribe to. A client that merely unsubscribed still gets them,
-    /// \[v5 3.10.4-3\]. Also withdraws those that a filtered subscription may not receive. Returns the QoS 1 deliveries of
+    /// \[v5 3.10.4-3\]. Also withdraws those that a denied or filtered subscription may not receive. Returns the QoS 1 deliveries of
     /// shared subscriptions instead.
     pub(crate) fn withdraw_unauthorized(&mut self, key: SessionKey) -> Vec<(PacketId, Delivery)> {
         let Some(session) = self.clients.sessions.get(key) else {
@@ -61,25 +64,28 @@ impl PurgeHandler<'_> {
         };
         let ((index, matches), seed) = (self.router.index_and_matches(), self.info.seed);
         let (clients, subscriptions) = (&*self.clients, &session.subscriptions);
-        let unauthorized = session.outbound.in_flight().filter(|(_, delivery)| {
-            let Some(delivery) = delivery else {
-                return false;
-            };
+        let unauthorized = session.outbound.in_flight().filter_map(|(id, delivery)| {
+            let delivery = delivery?;
             let topic = delivery.message().topic();
-            if clients.is_filtered_out(key, topic) {
-                return true;
+            if let Some(reason) = clients.withholding_reason(key, topic, delivery.group()) {
+                return Some((id, reason));
             }
             let topic_key = TopicKey::new(topic, seed);
-            !matches_subscription(index, topic_key, matches, |id| {
+            let is_allowed = matches_subscription(index, topic_key, matches, |id| {
                 subscriptions.contains(id.to_bits())
-            }) && !clients.may_receive(key, session, topic, delivery.qos())
+            }) || clients.may_receive(key, session, topic, delivery.qos());
+            (!is_allowed).then_some((id, Discard::NotSubscribed))
         });
-        let unauthorized: Vec<PacketId> = unauthorized.map(|(id, _)| id).collect();
-        let withdraw = |id: &PacketId| Some((*id, self.clients.withdraw(key, *id)?));
-        let returned: Vec<_> = unauthorized.iter().filter_map(withdraw).collect();
-        let dropped = unauthorized.len() - returned.len();
-        self.clients.counters.count_revoked(dropped);
-        self.clients.discard(key, Discard::Revoked, dropped as u64);
+        let unauthorized: Vec<(PacketId, Discard)> = unauthorized.collect();
+        let mut returned = Vec::new();
+        for (id, reason) in unauthorized {
+            if let Some(delivery) = self.clients.withdraw(key, id) {
+                returned.push((id, delivery));
+            } else {
+                self.clients.counters.count_revoked(1);
+                self.clients.discard(key, reason, 1);
+            }
+        }
         returned
     }
 }
@@ -89,6 +95,7 @@ impl Clients {
     pub(crate) fn has_topic_restrictions(&self, key: SessionKey) -> bool {
         let session = self.sessions.get(key);
         self.authorizer.is_restricted()
+            || self.filtered.has_denied(key)
             || session.is_some_and(|session| !session.mount().is_empty())
     }
 

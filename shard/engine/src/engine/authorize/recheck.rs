@@ -1,9 +1,10 @@
-//! Rechecking sessions after a policy change: banned clients are disconnected, denied subscriptions and wills removed.
+//! Rechecking sessions after a policy change: banned clients are disconnected, denied subscriptions suspended and wills removed.
 //!
 //! New packets are checked against the new policy at once. Sessions are rechecked a few per turn.
 
 mod external;
 mod revoke;
+mod withhold;
 
 use core::iter;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use wire_message::{Instant, Qos};
 use wire_mqtt::ReasonCode;
 
 use self::external::ExternalRecheck;
-use crate::access::{Access, AclRequest, Permission};
+use crate::access::{Access, AclRequest, Permission, Principal};
 use crate::clients::{Clients, Connection, Placeholders, TimerId};
 use crate::engine::events::text_as_indexed;
 use crate::interface::{ControlOutput, DeniedAction, DenyReason, Outputs};
@@ -53,14 +54,16 @@ enum Entitlement {
     Will,
 }
 
-/// What a recheck has denied, and what it defers to the control plane.
+/// What a recheck has denied or allows again, and what it defers to the control plane.
 #[derive(Debug, Default)]
 struct RecheckVerdict {
     denied: Vec<(Entitlement, AclRequest)>,
+    /// Subscriptions that were denied so far.
+    allowed: Vec<SubscriptionId>,
     undecided: Vec<(Entitlement, AclRequest)>,
 }
 
-/// What the engine must do with a session after revoking its denied entitlements.
+/// What the engine must do with a session after applying its verdict.
 #[derive(Clone, Copy, Debug)]
 enum RecheckAction {
     Keep,
@@ -69,7 +72,7 @@ enum RecheckAction {
     Defer,
 }
 
-/// Checks sessions against the current policy, and returns what must be revoked.
+/// Checks sessions against the current policy, and returns what must change.
 pub(crate) struct RecheckHandler<'a> {
     pub(crate) recheck: &'a mut Recheck,
     pub(crate) clients: &'a mut Clients,
@@ -142,7 +145,7 @@ impl RecheckHandler<'_> {
         }
     }
 
-    /// Checks a session that was last checked against policy version `since`, and returns its denied entitlements.
+    /// Checks a session that was last checked against policy version `since`, and returns the verdict.
     /// For an offline session, only the will is checked.
     fn check_session(
         &mut self,
@@ -150,7 +153,7 @@ impl RecheckHandler<'_> {
         since: u64,
         now: Instant,
         out: &mut Outputs,
-    ) -> Option<(Vec<(Entitlement, AclRequest)>, RecheckAction)> {
+    ) -> Option<(RecheckVerdict, RecheckAction)> {
         self.clients.update_stored_rules(key);
         let session = self.clients.sessions.get(key)?;
         let Some(connection_key) = session.connection else {
@@ -173,31 +176,38 @@ impl RecheckHandler<'_> {
             } else {
                 reason
             };
-            return Some((denied, RecheckAction::Disconnect(connection_key, reason)));
+            let verdict = RecheckVerdict {
+                denied,
+                ..RecheckVerdict::default()
+            };
+            return Some((verdict, RecheckAction::Disconnect(connection_key, reason)));
         }
-        if !authorizer.is_restricted() && self.router.counts().system == 0 {
+        let is_restricted = authorizer.is_restricted() || self.router.counts().system > 0;
+        if !is_restricted && !self.clients.filtered.has_denied(key) {
             return None;
         }
-        let RecheckVerdict {
-            mut denied,
-            undecided,
-        } = self.recheck_entitlements(key, since, now);
-        denied.retain(|(entitlement, _)| match entitlement {
-            Entitlement::Subscription(id) => !self.try_filter(key, *id),
-            Entitlement::Will => true,
-        });
+        let mut verdict = self.recheck_entitlements(key, since, now);
+        verdict
+            .denied
+            .retain(|(entitlement, _)| match *entitlement {
+                Entitlement::Subscription(id) if self.try_filter(key, id) => {
+                    verdict.allowed.push(id);
+                    false
+                }
+                Entitlement::Subscription(_) | Entitlement::Will => true,
+            });
         let action = if !self.clients.may_keep_filtering(key) {
             // Filtering lasts as long as the connection, and would withhold what only a backend allows.
             RecheckAction::Disconnect(connection_key, ReasonCode::NotAuthorized)
-        } else if undecided.is_empty() {
+        } else if verdict.undecided.is_empty() {
             RecheckAction::Keep
         } else {
             RecheckAction::Defer
         };
-        Some((denied, action))
+        Some((verdict, action))
     }
 
-    /// Filters a connected client's denied subscription. Returns false if it must be revoked.
+    /// Filters a connected client's denied subscription. Returns false if it must be suspended.
     pub(crate) fn try_filter(&mut self, key: SessionKey, id: SubscriptionId) -> bool {
         let subscription = self.filter_and_qos(key, id);
         subscription.is_some_and(|(text, qos)| self.clients.try_filter(key, &text, qos))
@@ -272,41 +282,61 @@ impl RecheckHandler<'_> {
             let Some(request) = self.request_for(key, entitlement, now) else {
                 continue;
             };
-            if let Entitlement::Subscription(id) = entitlement
-                && let AclRequest::Subscribe { qos, .. } = request
-                && let Some((named, _)) =
-                    clients.denied_source(&principal, self.router.index().target(id), qos)
-                && !clients
-                    .authorizer
-                    .policy()
-                    .is_still_valid(since, &principal, &named.intent())
-            {
-                checked.denied.push((entitlement, named));
-                continue;
+            let mut denied_so_far = None;
+            if let Entitlement::Subscription(id) = entitlement {
+                denied_so_far = clients.filtered.is_denied(key, id).then_some(id);
+                let filter = self.router.index().target(id).filter().as_str();
+                let in_mount = clients.settings.acl_topic(filter, session.mount());
+                if denied_so_far.is_some() && in_mount.is_none() {
+                    // No rule can allow what is outside the client's mount point.
+                    continue;
+                }
             }
-            let action = request.intent();
-            match clients.authorizer.policy().permit(&principal, &action) {
-                Permission::Allow => {}
-                // An operator made this subscription, bypassing the ACL. It stays until a rule
-                // change affects it.
-                Permission::Deny | Permission::Disconnect
-                    if entitlement != Entitlement::Will
-                        && clients
-                            .authorizer
-                            .policy()
-                            .is_still_valid(since, &principal, &action) => {}
+            let since = Some(since).filter(|_| denied_so_far.is_none());
+            match self.decide(&principal, entitlement, &request, since) {
+                Permission::Allow => checked.allowed.extend(denied_so_far),
                 Permission::Deny | Permission::Disconnect => {
                     checked.denied.push((entitlement, request));
                 }
-                Permission::Undecided
-                    if clients
-                        .authorizer
-                        .policy()
-                        .is_still_valid(since, &principal, &action) => {}
                 Permission::Undecided => checked.undecided.push((entitlement, request)),
             }
         }
         checked
+    }
+
+    /// Evaluates the policy for an entitlement. If it was in force at policy version `since`, it stays so until a change affects it.
+    fn decide(
+        &self,
+        principal: &Principal<'_>,
+        entitlement: Entitlement,
+        request: &AclRequest,
+        since: Option<u64>,
+    ) -> Permission {
+        let clients = &*self.clients;
+        let policy = clients.authorizer.policy();
+        let stands = |request: &AclRequest| {
+            since.is_some_and(|it| policy.is_still_valid(it, principal, &request.intent()))
+        };
+        if let Entitlement::Subscription(id) = entitlement
+            && let AclRequest::Subscribe { qos, .. } = *request
+            && let Some((named, denial)) =
+                clients.denied_source(principal, self.router.index().target(id), qos)
+            && !stands(&named)
+        {
+            return denial;
+        }
+        let permission = policy.permit(principal, &request.intent());
+        let may_stand = match permission {
+            Permission::Allow => false,
+            // An operator may have made the subscription, bypassing the ACL.
+            Permission::Deny | Permission::Disconnect => entitlement != Entitlement::Will,
+            Permission::Undecided => true,
+        };
+        if may_stand && stands(request) {
+            Permission::Allow
+        } else {
+            permission
+        }
     }
 
     /// The ACL request that corresponds to a subscription or will, if that still exists.

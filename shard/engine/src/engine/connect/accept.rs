@@ -10,8 +10,8 @@ use wire_message::{ClientId, Instant};
 use wire_mqtt::{Connack, ConnackProperties, Connect, Packet, ReasonCode};
 
 use super::disconnect::{Detach, TAKEN_OVER};
-use crate::access::Granted;
-use crate::clients::{Identity, Placeholders, Session, UNARMED};
+use crate::access::{Granted, UserKey};
+use crate::clients::{Identity, Origin, Placeholders, Session, UNARMED};
 use crate::engine::Engine;
 use crate::engine::cluster::SessionEvent;
 use crate::engine::subscribe::Requested;
@@ -94,7 +94,7 @@ impl Engine {
         }
         if session_present {
             self.clients.counters.session_resumed += 1;
-            self.revoke_on_resume(session, &denied, out);
+            self.withhold_on_resume(session, &denied, now, out);
             self.set_group_presence(session, true, out);
             self.clients.signal(session, Signal::Resumed);
         } else {
@@ -183,7 +183,7 @@ impl Engine {
             disk: None,
             number,
             armed: UNARMED,
-            created_at: now,
+            origin: Origin::new(now, None),
             detached_at: now,
             expiry: negotiated.session_expiry,
             expiry_source: ExpirySource::Client,
@@ -254,9 +254,13 @@ impl Engine {
         }
         // Retries need the in-flight messages to be kept.
         let has_retries = self.clients.settings.mqtt.retry_interval.is_some();
+        let (session_key, username) = (session, identity.username.as_deref());
+        let is_account = identity.grant.account() == Some(UserKey::Username);
+        let owner = self.clients.owner(username, is_account);
         let Some(session) = self.clients.sessions.get_mut(session) else {
             return;
         };
+        session.origin.set_owner(owner);
         session.zone = zone;
         session.connection = Some(key);
         session.set_identity(identity);
@@ -270,11 +274,8 @@ impl Engine {
         session.inbound.resume(now);
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.mounted = !session.mount().is_empty();
-            connection.plain = !connection.mounted
-                && connection.packet_bytes_max == u32::MAX
-                && connection.topic_alias_max == 0
-                && !connection.is_delivery_limited();
         }
+        self.clients.update_plain(session_key);
     }
 
     fn send_connack(

@@ -1,13 +1,13 @@
-//! Re-authorizing the subscriptions of a resumed session, which may have been another user's.
+//! Deciding whether a session is the connecting client's own, and re-authorizing its subscriptions.
 //!
-//! Each is checked before CONNACK, by the control plane if necessary. A denied one ends, and its queued messages are dropped.
-//! If there is no decision, the client is told to retry: it would never learn that a subscription of a present session is gone.
+//! Each is checked before CONNACK, by the control plane if necessary. A denied one is suspended, and its queued messages are dropped.
+//! If there is no decision, the client is told to retry: it would never learn that a subscription of a present session delivers nothing.
 
 use shard_topics::{SessionIndex, SubscriptionId};
-use wire_message::ClientId;
+use wire_message::{ClientId, FilterTarget};
 use wire_mqtt::{Connect, ReasonCode};
 
-use crate::access::{AclAction, AclRequest, Granted, Permission};
+use crate::access::{AclAction, AclRequest, Granted, Permission, UserKey};
 use crate::clients::{Clients, Placeholders, ResumeCheck, Wait};
 use crate::engine::events::text_as_indexed;
 use crate::interface::{AclTrigger, ControlOutput, Outputs};
@@ -28,6 +28,54 @@ pub(crate) struct ResumeHandler<'a> {
 }
 
 impl ResumeHandler<'_> {
+    /// Whether a persistent session belongs to another user, or a refusal if the authorizer cannot decide.
+    /// Returns `None` while a request is pending.
+    ///
+    /// The name of an account is stable, so another name is another user. Any other name may change at each login, as a token
+    /// does. Such a client owns the session if the ACL allows it all its subscriptions.
+    pub(super) fn is_foreign(
+        &mut self,
+        key: ConnectionKey,
+        connect: &Connect<'_>,
+        connecting @ (client, granted): (&ClientId, &Granted),
+        session: SessionKey,
+        out: &mut Outputs,
+    ) -> Option<Result<bool, ReasonCode>> {
+        let state = self.clients.sessions.get(session);
+        let state = state.filter(|it| it.expiry.outlives_connection());
+        let Some(owner) = state.and_then(|it| it.origin.owner()) else {
+            return Some(Ok(false));
+        };
+        let is_account = granted.account() == Some(UserKey::Username);
+        let has_verified_id = granted.account() == Some(UserKey::ClientId)
+            || is_account && connect.username == Some(granted.own_id(client));
+        let is_same = owner.has_name_of(self.clients.owner(connect.username, is_account));
+        // A client can claim the name of an account where that is not verified.
+        let is_claimed = owner.is_account && !granted.is_user;
+        if has_verified_id || is_same && !is_claimed {
+            return Some(Ok(false));
+        }
+        if !is_same && (is_account || owner.is_account) {
+            return Some(Ok(true));
+        }
+        let denied = self.denied_subscriptions(key, connect, connecting, session, out)?;
+        let denied = match denied {
+            Ok(denied) => denied,
+            Err(reason) => return Some(Err(reason)),
+        };
+        let principal = self
+            .clients
+            .connecting_principal(key, connect, client, granted)?;
+        let identity = self.clients.identity(key, connect, connecting);
+        let client = (&principal, &*identity.mount);
+        let is_filtered = |id: &SubscriptionId| {
+            let qos = self.router.subscription(*id, session).map(|it| it.qos);
+            matches!((self.router.index().target(*id), qos), (FilterTarget::Plain(filter), Some(qos))
+                if self.clients.may_filter(client, filter, qos))
+        };
+        Some(Ok(!denied.iter().all(is_filtered)))
+    }
+
     /// The subscriptions denied to a resuming client, or a refusal if the authorizer cannot decide.
     /// Returns `None` while a request is pending.
     pub(super) fn denied_subscriptions(

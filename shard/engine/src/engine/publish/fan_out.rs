@@ -186,9 +186,14 @@ impl Engine {
     ) -> Option<(GroupId, Member)> {
         let id = self.router.index().group_by_hash(pick.hash)?;
         let group = self.router.index().group(id);
-        // With a single shard, routes do not track which members are online, and no other shard could take the message.
-        if group.online() == 0 && pick.online && !self.info.versions.is_alone() {
-            return None;
+        if group.online() == 0 {
+            // With a single shard, routes do not track which members are online, and no other shard could take the message.
+            if pick.online && !self.info.versions.is_alone() {
+                return None;
+            }
+            if let Some(member) = self.clients.substitute_member(id, group) {
+                return Some((id, member));
+            }
         }
         let strategy = self.clients.settings.shared.strategy_of(group.name());
         let choice = self.pick(message, strategy);

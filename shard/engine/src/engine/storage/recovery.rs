@@ -8,7 +8,7 @@ use store_model::{
 };
 use wire_message::{FilterTarget, Instant, ShardId, TopicFilter};
 
-use crate::clients::{Session, UNARMED, expiry_reason, from_record};
+use crate::clients::{Origin, Session, UNARMED, expiry_reason, from_record};
 use crate::engine::Engine;
 use crate::engine::cluster::RetainedEvent;
 use crate::engine::subscribe::counts_as_wildcard;
@@ -128,7 +128,7 @@ impl Engine {
             disk: None,
             number: stored.number,
             armed: UNARMED,
-            created_at: now,
+            origin: Origin::new(now, self.clients.stored_owner(record)),
             detached_at: record.detached_at.map_or(now, |at| clock.instant(at)),
             expiry: SessionExpiry::of(record.expiry_s),
             expiry_source: record.expiry_source(),

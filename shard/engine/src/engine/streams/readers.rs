@@ -48,7 +48,7 @@ impl Engine {
         let session = clients
             .sessions
             .get_mut(key)
-            .filter(|it| it.connection.is_some());
+            .filter(|it| it.connection.is_some() && !clients.filtered.is_denied(key, id));
         let Some(session) = session.filter(|_| clients.streams.readers.contains((key, id))) else {
             return false;
         };
@@ -130,7 +130,8 @@ impl Engine {
         Some(())
     }
 
-    fn stop_reader(&mut self, key: SessionKey, id: SubscriptionId) -> Option<()> {
+    /// Stops reading at the current position, if the subscription reads a stream or queue.
+    pub(crate) fn stop_reader(&mut self, key: SessionKey, id: SubscriptionId) -> Option<()> {
         let reader = self.clients.streams.readers.stop((key, id))?;
         let session = self.clients.sessions.get_mut(key)?;
         for packet_id in reader.stop(&session.outbound) {

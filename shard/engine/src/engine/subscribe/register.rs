@@ -120,9 +120,7 @@ impl Engine {
             self.announce_item((key, position), subscribed.id, &interested, out);
             self.count_subscription(target, subscribed.id, out);
         }
-        if subscribed.id.group().is_some() {
-            self.start_reading(key, session_key, subscribed.id);
-        }
+        self.start_delivering(key, session_key, subscribed.id, out);
         if wants_retained && let Some(progress) = self.subscribing.get_mut(key) {
             progress.items[position].replay = Some(subscribed.id);
         }
@@ -147,8 +145,21 @@ impl Engine {
         Some(())
     }
 
-    /// If the subscription reads a stream, SUBACK waits until its position is known.
-    fn start_reading(&mut self, key: SubscribeKey, session: SessionKey, id: SubscriptionId) {
+    /// Lifts an earlier denial of a granted subscription. If it reads a stream, SUBACK waits until its position is known.
+    fn start_delivering(
+        &mut self,
+        key: SubscribeKey,
+        session: SessionKey,
+        id: SubscriptionId,
+        out: &mut Outputs,
+    ) {
+        if let Some(denied) = self.clients.filtered.denied_mut(session) {
+            denied.track(id, self.router.index().target(id).filter());
+            self.allow_subscription(session, id, out);
+        }
+        if id.group().is_none() {
+            return;
+        }
         self.record_handler().rewrite_position(session, id);
         if self.start_reader(session, id, Some(key)) {
             self.expect_reply(key);

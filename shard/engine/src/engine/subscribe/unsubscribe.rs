@@ -88,7 +88,7 @@ impl Engine {
         if !session.subscriptions.contains(id.to_bits()) {
             return none;
         }
-        let mark = session.mark;
+        let (mark, is_denied) = (session.mark, self.clients.filtered.is_denied(key, id));
         self.event_handler()
             .notify_unsubscribed(key, id, (target, properties));
         // With or without `$exclusive/`, a filter names the same subscription. Its record has the spelling of the SUBSCRIBE.
@@ -106,6 +106,9 @@ impl Engine {
             if let Some(replays) = session.replays_mut() {
                 replays.remove(id);
             }
+        }
+        if is_denied {
+            self.purge_queue(key);
         }
         ReasonCode::Success
     }
@@ -152,6 +155,10 @@ impl Engine {
         let target = self.router.index().target(id);
         let is_wildcard = super::counts_as_wildcard(target);
         let interested = Interested::new(target, mark, presence, self.clients.stored(key));
+        if let Some(denied) = self.clients.filtered.denied_mut(key) {
+            denied.untrack(id, target.filter());
+            self.clients.stop_denying(key, id);
+        }
         let removed = self.router.index_mut().unsubscribe(id, index)?;
         if is_wildcard && let Some(session) = self.clients.sessions.get_mut(key) {
             session.subscriptions.count_wildcard(-1);
@@ -169,33 +176,43 @@ impl Engine {
         (!is_reader).then_some(interested)
     }
 
-    /// Marks a session as online or offline in its shared subscriptions.
+    /// Marks a session as online or offline in its shared subscriptions. A denied member stays offline.
     pub(crate) fn set_group_presence(&mut self, key: SessionKey, online: bool, out: &mut Outputs) {
-        let Some(session) = self.clients.sessions.get(key) else {
+        for id in self.clients.groups_of(key) {
+            let is_allowed = !self.clients.filtered.is_denied(key, id);
+            self.set_member_presence(key, id, online && is_allowed, out);
+        }
+    }
+
+    /// The same for one subscription, if it is shared.
+    pub(crate) fn set_member_presence(
+        &mut self,
+        key: SessionKey,
+        id: SubscriptionId,
+        online: bool,
+        out: &mut Outputs,
+    ) {
+        let Some((group, session)) = id.group().zip(self.clients.sessions.get(key)) else {
             return;
         };
         let (mark, index) = (session.mark, SessionIndex(key.index()));
-        let presence = super::presence(online);
-        for id in self.clients.groups_of(key) {
-            let group = id.group().expect("only shared subscriptions were taken");
-            let members = self.router.index_mut().group_mut(group);
-            let has_changed = members.set_online(index, online);
-            if self.clients.streams.readers.contains((key, id)) {
-                self.start_reader(key, id, None);
-                continue;
-            }
-            if has_changed {
-                let interested = Interested::new(
-                    self.router.index().target(id),
-                    mark,
-                    presence,
-                    self.clients.stored(key),
-                );
-                self.interest_handler().send_presence(&interested, out);
-            }
-            if online {
-                self.backlog_handler().pull(group);
-            }
+        let members = self.router.index_mut().group_mut(group);
+        let has_changed = members.set_online(index, online);
+        if self.clients.streams.readers.contains((key, id)) {
+            self.start_reader(key, id, None);
+            return;
+        }
+        if has_changed {
+            let interested = Interested::new(
+                self.router.index().target(id),
+                mark,
+                super::presence(online),
+                self.clients.stored(key),
+            );
+            self.interest_handler().send_presence(&interested, out);
+        }
+        if online {
+            self.backlog_handler().pull(group);
         }
     }
 }

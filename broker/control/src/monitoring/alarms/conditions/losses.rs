@@ -37,7 +37,7 @@ pub(super) fn conditions(observation: &Observation<'_>) -> [Condition; 3] {
     let remaining = observation.now.gauges().subscriptions;
     let is_mass = revoked >= remaining.clamp(MAJORITY_REVOCATION, MASS_REVOCATION);
     let revocation = format!(
-        "the ACL revoked {revoked} subscriptions; once it allows them, their clients must subscribe again"
+        "the ACL denies {revoked} existing subscriptions; they deliver nothing until it allows them again"
     );
     [
         messages_dropped(observation, state),
@@ -73,6 +73,11 @@ fn messages_dropped(observation: &Observation<'_>, state: impl Fn(bool) -> State
 fn advice(reason: Discard, observation: &Observation<'_>) -> Option<String> {
     if reason == Discard::SessionTimeout {
         let advice = "; to keep offline sessions longer, raise `mqtt.session_expiry_interval`, or that of the MQTT-SN gateway";
+        return Some(advice.to_owned());
+    }
+    if reason == Discard::Revoked {
+        let advice =
+            "; the ACL denies existing subscriptions, which deliver again once it allows them";
         return Some(advice.to_owned());
     }
     (reason == Discard::DiskBudget).then(|| {

@@ -1,7 +1,8 @@
 //! The part of a recheck that the policy defers to the control plane, which is asked about one client at a time.
 //!
 //! So a change that affects a million subscriptions loads the backend over minutes, and requests for new packets do not wait
-//! behind it. Clients keep their subscriptions until they are denied.
+//! behind it. A subscription delivers until it is denied. A backend does not announce changes, so it is asked again
+//! about what it has denied.
 
 use core::iter;
 use core::ops::Bound;
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 
 use wire_message::Instant;
 
-use super::{Entitlement, RecheckHandler};
+use super::{Entitlement, RecheckHandler, RecheckVerdict};
 use crate::access::{AclRequest, DeferringPolicy, Permission};
 use crate::clients::{TimerId, UNARMED};
 use crate::interface::{AclTrigger, ControlOutput, Outputs};
@@ -21,7 +22,7 @@ use crate::limits::{RECHECK_RETRY_INTERVAL, RECHECKS_PER_TURN_MAX};
 pub(super) struct ExternalRecheck {
     /// Queued sessions, with the policy version that each was last checked against.
     waiting: BTreeMap<SessionKey, u64>,
-    /// Sessions with an inconclusive reply. They are queued again after [`RECHECK_RETRY_INTERVAL`].
+    /// Sessions with an inconclusive reply or a denial. They are queued again after [`RECHECK_RETRY_INTERVAL`].
     inconclusive: Vec<(SessionKey, u64)>,
     /// The round-robin cursor.
     last: Option<SessionKey>,
@@ -46,8 +47,8 @@ pub(super) struct RecheckRequest {
 /// The result of an external recheck.
 pub(super) struct ExternalResult {
     pub(super) session: SessionKey,
-    pub(super) denied: Vec<(Entitlement, AclRequest)>,
-    /// The policy version to recheck from, if the reply was inconclusive.
+    pub(super) verdict: RecheckVerdict,
+    /// The policy version to recheck from, if the reply was inconclusive or has a denial.
     pub(super) retry_since: Option<u64>,
 }
 
@@ -147,7 +148,11 @@ impl RecheckHandler<'_> {
         // Skip what is cached as allowed, from a recent packet or a partly answered recheck.
         let cache = clients.authorizer.cache_mut();
         let mut known = |request: &AclRequest| cache.find(cache_key, &request.intent(), now);
-        entitlements.retain(|(_, request)| known(request) != Some(Permission::Allow));
+        let filtered = &clients.filtered;
+        entitlements.retain(|(entitlement, request)| {
+            matches!(entitlement, Entitlement::Subscription(id) if filtered.is_denied(key, *id))
+                || known(request) != Some(Permission::Allow)
+        });
         if entitlements.is_empty() {
             return None;
         }
@@ -172,7 +177,7 @@ impl RecheckHandler<'_> {
         })
     }
 
-    /// Caches a reply and returns its denials. A client that has disconnected is checked when it resumes.
+    /// Caches a reply and returns its verdict. A client that has disconnected is checked when it resumes.
     pub(super) fn evaluate_reply(
         &mut self,
         outstanding: RecheckRequest,
@@ -188,7 +193,7 @@ impl RecheckHandler<'_> {
         let cache_key = (outstanding.connection, peer);
         let client = clients.principal(key)?;
         let verdicts = verdicts.iter().chain(iter::repeat(&Permission::Undecided));
-        let (mut denied, mut is_inconclusive) = (Vec::new(), false);
+        let (mut denied, mut allowed, mut is_inconclusive) = (Vec::new(), Vec::new(), false);
         for ((entitlement, request), verdict) in outstanding.entitlements.into_iter().zip(verdicts)
         {
             let action = request.intent();
@@ -204,20 +209,45 @@ impl RecheckHandler<'_> {
             cache.note(cache_key, &action, *verdict, until, now);
             if *verdict != Permission::Allow {
                 denied.push((entitlement, request));
+            } else if let Entitlement::Subscription(id) = entitlement
+                && clients.filtered.is_denied(key, id)
+            {
+                allowed.push((id, request));
             }
         }
         // The subscription ID may have been reused, or the will replaced.
         denied.retain(|(entitlement, request)| {
             self.request_for(key, *entitlement, now).as_ref() == Some(request)
         });
+        let mut verdict = RecheckVerdict {
+            denied,
+            ..RecheckVerdict::default()
+        };
+        if !allowed.is_empty() {
+            // The policy may deny them by now, whatever the backend says.
+            let open = self
+                .recheck_entitlements(key, outstanding.since, now)
+                .undecided;
+            allowed.retain(|(id, request)| {
+                open.contains(&(Entitlement::Subscription(*id), request.clone()))
+            });
+            verdict
+                .allowed
+                .extend(allowed.into_iter().map(|(id, _)| id));
+        }
+        let retry_since = if is_inconclusive {
+            Some(outstanding.since)
+        } else {
+            (!verdict.denied.is_empty()).then_some(outstanding.by.acl_version)
+        };
         Some(ExternalResult {
             session: key,
-            denied,
-            retry_since: is_inconclusive.then_some(outstanding.since),
+            verdict,
+            retry_since,
         })
     }
 
-    /// Schedules another attempt after an inconclusive reply.
+    /// Schedules another attempt after an inconclusive reply or a denial.
     pub(super) fn retry_later(&mut self, key: SessionKey, since: u64, now: Instant) {
         self.recheck.external.inconclusive.push((key, since));
         self.arm_external_recheck(now + RECHECK_RETRY_INTERVAL);

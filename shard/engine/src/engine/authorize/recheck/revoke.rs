@@ -1,18 +1,15 @@
-//! Applying the results of rechecks: revoking subscriptions and wills, and disconnecting banned clients.
+//! Applying the results of rechecks: suspending subscriptions, revoking wills, and disconnecting banned clients.
 
-use shard_session::Delivery;
-use shard_topics::SubscriptionId;
-use wire_message::{ClientId, FilterTarget, Instant};
-use wire_mqtt::{PacketId, ReasonCode, UserProperties};
+use wire_message::{ClientId, Instant};
+use wire_mqtt::ReasonCode;
 
-use super::{Entitlement, RecheckAction};
-use crate::access::{AclRequest, NEVER_AUTHORIZED, Permission};
+use super::{Entitlement, RecheckAction, RecheckVerdict};
+use crate::access::{NEVER_AUTHORIZED, Permission};
 use crate::clients::TimerId;
 use crate::engine::Engine;
-use crate::interface::{Cause, DeniedAction, Outputs};
+use crate::interface::{DeniedAction, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::RECHECKS_PER_TURN_MAX;
-use crate::metrics::Discard;
 
 impl Engine {
     /// Rechecks the next batch of sessions.
@@ -51,11 +48,11 @@ impl Engine {
     }
 
     fn recheck_session(&mut self, key: SessionKey, since: u64, now: Instant, out: &mut Outputs) {
-        let Some((denied, action)) = self.recheck_handler().check_session(key, since, now, out)
+        let Some((verdict, action)) = self.recheck_handler().check_session(key, since, now, out)
         else {
             return;
         };
-        self.revoke_entitlements(key, &denied, out);
+        self.apply_verdict(key, &verdict, out);
         match action {
             RecheckAction::Keep => {}
             RecheckAction::Disconnect(connection, reason) => {
@@ -83,7 +80,7 @@ impl Engine {
             .recheck_handler()
             .evaluate_reply(request, verdicts, until, now)
         {
-            self.revoke_entitlements(result.session, &result.denied, out);
+            self.apply_verdict(result.session, &result.verdict, out);
             if let Some(since) = result.retry_since {
                 self.recheck_handler()
                     .retry_later(result.session, since, now);
@@ -92,18 +89,15 @@ impl Engine {
         self.recheck_handler().send_next_recheck(now, out);
     }
 
-    /// Revokes denied subscriptions and wills. The client stays connected: they were allowed when
+    /// Suspends and continues subscriptions, and revokes a denied will. The client stays connected: they were allowed when
     /// it made them, and a disconnect would repeat after every reconnect.
-    fn revoke_entitlements(
-        &mut self,
-        key: SessionKey,
-        denied: &[(Entitlement, AclRequest)],
-        out: &mut Outputs,
-    ) {
-        let mut ids = Vec::new();
-        for (entitlement, request) in denied {
+    fn apply_verdict(&mut self, key: SessionKey, verdict: &RecheckVerdict, out: &mut Outputs) {
+        let mut has_denied = false;
+        for (entitlement, request) in &verdict.denied {
             match entitlement {
-                Entitlement::Subscription(id) => ids.push(*id),
+                Entitlement::Subscription(id) => {
+                    has_denied |= self.deny_subscription(key, *id, out)
+                }
                 Entitlement::Will => {
                     let reason = ReasonCode::NotAuthorized;
                     self.clients
@@ -112,57 +106,11 @@ impl Engine {
                 }
             }
         }
-        self.revoke(key, &ids, out);
-    }
-
-    /// Removes denied subscriptions and purges their messages from the in-memory queue.
-    pub(crate) fn revoke(&mut self, key: SessionKey, denied: &[SubscriptionId], out: &mut Outputs) {
-        for id in denied {
-            self.broadcast_handler().catch_up(key, out);
-            let Some((text, qos)) = self.recheck_handler().filter_and_qos(key, *id) else {
-                continue;
-            };
-            let filter = self.clients.acl_topic(key, &text).into();
-            let denied = DeniedAction::Keep(AclRequest::Subscribe { filter, qos });
-            let reason = ReasonCode::NotAuthorized;
-            self.clients.deny(key, denied, reason, out);
-            let target = FilterTarget::parse(&text).expect("an indexed filter is valid");
-            self.unsubscribe(key, target, UserProperties::default(), out);
-            self.clients.counters.client_revoked += 1;
-            self.clients
-                .note(key, Cause::SubscriptionRevoked, Some(&text));
+        for id in &verdict.allowed {
+            self.allow_subscription(key, *id, out);
         }
-        if !denied.is_empty() {
+        if has_denied {
             self.purge_queue(key);
-        }
-    }
-
-    /// Revokes a resumed session's denied subscriptions and drops their pending messages.
-    pub(crate) fn revoke_on_resume(
-        &mut self,
-        key: SessionKey,
-        denied: &[SubscriptionId],
-        out: &mut Outputs,
-    ) {
-        self.revoke(key, denied, out);
-        if self.clients.has_topic_restrictions(key) {
-            for (id, delivery) in self.purge_handler().withdraw_unauthorized(key) {
-                self.redispatch_revoked(key, delivery, Some(id));
-            }
-            self.purge_queue(key);
-        }
-    }
-
-    /// Removes the queued messages that a client may no longer receive. Those of shared subscriptions go to other members.
-    pub(crate) fn purge_queue(&mut self, key: SessionKey) {
-        for delivery in self.purge_handler().purge(key) {
-            self.redispatch_revoked(key, delivery, None);
-        }
-    }
-
-    fn redispatch_revoked(&mut self, key: SessionKey, delivery: Delivery, id: Option<PacketId>) {
-        if let Some(item) = self.redispatch_delivery(key, delivery, id) {
-            self.internal.set_discard_reason(item, Discard::Revoked);
         }
     }
 }

@@ -314,6 +314,7 @@ impl Engine {
             return;
         };
         let detached_at = record.detached_at.map(|at| self.info.clock.instant(at));
+        let owner = self.clients.stored_owner(record);
         let session = self.clients.sessions.get_mut(key);
         let Some(session) = session.filter(|it| {
             it.connection.is_none() && detached_at.is_none_or(|at| at > it.detached_at)
@@ -324,6 +325,7 @@ impl Engine {
         if let Some(at) = detached_at {
             (session.detached_at, session.expiry) = (at, SessionExpiry::of(record.expiry_s));
             session.expiry_source = record.expiry_source();
+            session.origin.set_owner(owner);
             for id in session
                 .subscriptions
                 .as_slice()
