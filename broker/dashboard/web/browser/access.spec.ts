@@ -259,3 +259,38 @@ test("the ACL page opens on the first tab that has rules", async ({ page, broker
   await page.getByText("By username").click();
   await expect(page.getByText("No rules.")).toBeVisible();
 });
+
+test("a save erases no other change, and a rollback that ends the ACL asks again", async ({ page, broker }) => {
+  const all = "/authorization/sources/built_in_database/rules/all";
+  const rule = (topic: string) => ({ permission: "deny", action: "all", topic });
+  await broker.api("POST", "/rules", { id: "hot", sql: 'SELECT * FROM "t/#"' });
+  await broker.api("POST", "/authorization/sources", { type: "built_in_database" });
+  await broker.api("POST", all, { rules: [rule("a"), rule("b")] });
+
+  await open(page, broker, "/rules/editor?id=hot");
+  for (const Description of ["first", "second"]) {
+    await fill(page, { Description });
+    await button(page, "Save").click();
+    await expect.poll(async () => (await broker.api("GET", "/rules/hot")).description).toBe(Description);
+  }
+  await broker.api("PUT", "/rules/hot", { sql: 'SELECT * FROM "other/#"' });
+  await fill(page, { Description: "boilers" });
+  await button(page, "Save").click();
+  await expect(page.getByText("Someone else has changed this")).toBeVisible();
+  await expect(field(page, "Description")).toHaveValue("boilers");
+  expect(await broker.api("GET", "/rules/hot")).toMatchObject({ description: "second", from: ["other/#"] });
+
+  page.once("dialog", (dialog) => void dialog.accept());
+  await page.goto(`${broker.url}/acl?tab=all`);
+  await button(page, "Delete").first().click();
+  await broker.api("POST", `${all}?existing=extend`, { rules: [rule("c")] });
+  await answer(page, "Delete", "This cannot be undone");
+  await expect(page.getByText("Someone else has changed this")).toBeVisible();
+  expect((await broker.api("GET", all)).rules).toHaveLength(3);
+
+  await page.goto(`${broker.url}/history`);
+  await page.getByRole("row", { name: "authorization.sources" }).getByRole("button").click();
+  await answer(page, "Roll back", "the ACL ends");
+  await answer(page, "Open the broker", "every client may use every topic");
+  await expect.poll(async () => (await broker.api("GET", "/authorization/sources")).sources).toEqual([]);
+});

@@ -44,6 +44,7 @@ test("a gateway is started, shows its client, and is stopped", async ({ page, br
   refused.destroy();
   await button(page, "Delete").last().click();
   await answer(page, "Delete", "Refused when they reconnect0");
+  await answer(page, "Open the broker", "authentication ends on stomp:tcp:");
   await expect(page.getByText("Its clients are authenticated like MQTT clients.")).toBeVisible();
 
   await button(page, "Stop").click();

@@ -32,6 +32,7 @@ function errorOf({ status, headers }: Response, { code, message }: Partial<Schem
   const error = (text: string, original?: string) =>
     new ApiError(status, text, headers.has("Skein-Failed-Nodes"), original);
   if (message === undefined) return error(t("The server answered with status {status}.", { status }));
+  if (code === "PRECONDITION_FAILED") return error(staleText());
   if (/(use|with) PUT\b/.test(message)) return error(t("This name is already in use."));
   const original = message
     .replace(/^changed by .+? at \S+Z: /gm, "")
@@ -44,12 +45,42 @@ const segment = (name: unknown) => String(name).replace(/^\uFFFF*\.\.?$/, "\uFFF
 
 export const isNotFound = (error: unknown): error is ApiError => error instanceof ApiError && error.status === 404;
 
+/** The `ETag` of each document that `send` has read or written. */
+const tags = new WeakMap<object, string>();
+
+const isDocument = (value: unknown): value is object => typeof value === "object" && value !== null;
+
+/** Gives a copy of a document the tag of the original. */
+export function inheritTag<T>(copy: T, original: unknown): T {
+  const tag = isDocument(original) && tags.get(original);
+  if (tag && isDocument(copy)) tags.set(copy, tag);
+  return copy;
+}
+
+/** The header that makes a write fail with 412 if `basis`, a result of `send`, is no longer current. */
+export function ifMatch(basis?: object): Record<string, string> {
+  const tag = basis && tags.get(basis);
+  return tag ? { "If-Match": tag } : {};
+}
+
+const staleText = () => t("Someone else has changed this since you opened it. Nothing was saved. Open it again.");
+export const staleError = () => new ApiError(412, staleText());
+
+/** The header of a change that the user knows to end authentication or the ACL. */
+export const OPEN_ACCESS = { "Skein-Confirm": "open-access" };
+
+/** Asks the user about such a change, and throws on a no. */
+let confirmOpenAccess: ((warning: string) => Promise<void>) | undefined;
+export const onOpenAccess = (ask: typeof confirmOpenAccess) => void (confirmOpenAccess = ask);
+
 async function checkedFetch(request: Request): Promise<Response> {
   const token = session.get()?.token;
   const loggedOut = () => new ApiError(401, t("The login had expired. Try again."));
   const isLogin = request.url.endsWith(`${BASE}/login`) || request.url.endsWith(`${BASE}/setup`);
   if (expired.get() && !isLogin) throw loggedOut();
   if (token && !isLogin) request.headers.set("Authorization", `Bearer ${token}`);
+  // An upload never needs confirmation, and is not kept for a second attempt.
+  const repeated = (request.headers.get("Content-Type") ?? "json").includes("json") ? request.clone() : undefined;
   // With credentials, a 401 would open the browser's own login dialog.
   const response = await fetch(request, { credentials: "omit" }).catch(() => {
     throw new ApiError(0, t("The broker is not reachable."));
@@ -68,6 +99,18 @@ async function checkedFetch(request: Request): Promise<Response> {
     throw loggedOut();
   }
   await loadBrokerTexts();
+  if (
+    body.code === "CONFIRMATION_REQUIRED" &&
+    repeated &&
+    confirmOpenAccess &&
+    !repeated.headers.has("Skein-Confirm")
+  ) {
+    // The warnings stand between a preamble and a line that tells a program how to confirm.
+    const warnings = body.message?.replace(/^.*?: |\n.*$/gs, "").split("; ") ?? [];
+    await confirmOpenAccess(warnings.map((text) => describeError(body.code, text)).join("; "));
+    for (const [name, value] of Object.entries(OPEN_ACCESS)) repeated.headers.set(name, value);
+    return checkedFetch(repeated);
+  }
   throw errorOf(response, body);
 }
 
@@ -91,11 +134,35 @@ export function url(parts: TemplateStringsArray, ...values: (string | number)[])
 export const stream = (path: string, signal?: AbortSignal) => checkedFetch(new Request(BASE + path, { signal }));
 
 /** For documents whose fields depend on their type, such as connectors and authenticators. */
-export async function send<T = unknown>(method: string, path: string, body?: unknown): Promise<T> {
+export async function send<T = unknown>(
+  method: string,
+  path: string,
+  body?: unknown,
+  headers: Record<string, string> = {},
+): Promise<T> {
   const content =
-    body === undefined ? {} : { body: JSON.stringify(body), headers: { "Content-Type": "application/json" } };
-  const text = await (await checkedFetch(new Request(BASE + path, { method, ...content }))).text();
-  return (text ? JSON.parse(text) : null) as T;
+    body === undefined
+      ? { headers }
+      : { body: JSON.stringify(body), headers: { ...headers, "Content-Type": "application/json" } };
+  const response = await checkedFetch(new Request(BASE + path, { method, ...content }));
+  const text = await response.text();
+  const document = (text ? JSON.parse(text) : null) as T;
+  const tag = response.headers.get("ETag");
+  if (tag && isDocument(document)) tags.set(document, tag);
+  return document;
+}
+
+/** Reads a resource for an editor. `save` fails if someone else has changed the resource meanwhile. */
+export async function readForUpdate<T extends object = Json>(path: string) {
+  const current = await send<T>("GET", path);
+  return { current, save: (body: unknown, to = path) => send("PUT", to, body, ifMatch(current)) };
+}
+
+/** Reads a resource that a list has shown, for its tag. Throws if the `part` that will be replaced has changed since. */
+export async function readUnchanged<T extends object>(path: string, shown: unknown, part: (current: T) => unknown) {
+  const current = await find<T>(path);
+  if (!current || JSON.stringify(part(current)) !== JSON.stringify(shown)) throw staleError();
+  return current;
 }
 
 /** Reads what may not exist. */

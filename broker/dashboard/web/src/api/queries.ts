@@ -1,7 +1,7 @@
 /** Cached reads. Polling pauses while the tab is hidden. */
-import { keepPreviousData, QueryClient, useQuery, type UseQueryResult } from "@tanstack/react-query";
+import { keepPreviousData, QueryClient, replaceEqualDeep, useQuery, type UseQueryResult } from "@tanstack/react-query";
 import { useState } from "react";
-import { api, send } from "./client";
+import { api, inheritTag, send } from "./client";
 import type { paths } from "./schema";
 
 /** Polling intervals in milliseconds. */
@@ -47,7 +47,12 @@ export function useGet<P extends GetPath>(path: P, params?: Params<P>, options: 
 
 /** Reads what `send` writes. */
 export function useDocument<T>(path: string, options: Options = {}) {
-  return useQuery<T>({ queryKey: [path], queryFn: () => send<T>("GET", path), ...settings(options) });
+  return useQuery<T>({
+    queryKey: [path],
+    queryFn: () => send<T>("GET", path),
+    structuralSharing: (former, read) => inheritTag(replaceEqualDeep(former, read), read),
+    ...settings(options),
+  });
 }
 
 /** A query without data forgets its error during each poll. This keeps it, so that the page does not flicker. */

@@ -1,6 +1,6 @@
 import { useQuery } from "@tanstack/react-query";
 import type { Statement } from "../flow/model";
-import { ApiError, send, url, type Json } from "./client";
+import { ApiError, ifMatch, send, url, type Json } from "./client";
 import { LIVE, queries, useDocument } from "./queries";
 
 export interface Rule extends Statement {
@@ -35,17 +35,18 @@ export interface Resource extends Json {
 
 export const idOf = ({ type, name }: Resource) => `${type}:${name}`;
 
-export const useRules = () => useDocument<{ data: Rule[] }>("/rules?limit=10000");
+export const ALL_RULES = "/rules?limit=10000";
+export const useRules = () => useDocument<{ data: Rule[] }>(ALL_RULES);
 export const useEvents = () => useDocument<RuleEvent[]>("/rule_events").data ?? [];
 export const useResources = (kind: string) => useDocument<Resource[]>(`/${kind}`, { every: LIVE });
 export const useResourceIds = (kind: "actions" | "sources") => useResources(kind).data?.map(idOf) ?? [];
 
-export function saveRule(
-  { id, name, sql, actions, enable, description, metadata }: Omit<Rule, "from">,
-  exists: boolean,
-) {
+/** `basis` is the rule as it was read, if it exists. */
+export function saveRule({ id, name, sql, actions, enable, description, metadata }: Omit<Rule, "from">, basis?: Rule) {
   const body = { name, sql, actions, enable, description, metadata };
-  return exists ? send("PUT", url`/rules/${id}`, body) : send("POST", "/rules", { id, ...body });
+  return basis
+    ? send<Rule>("PUT", url`/rules/${id}`, body, ifMatch(basis))
+    : send<Rule>("POST", "/rules", { id, ...body });
 }
 
 /** The output for a sample event, or undefined if FROM or WHERE does not match. */

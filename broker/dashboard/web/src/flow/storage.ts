@@ -1,5 +1,5 @@
 /** A flow is stored as ordinary rules that share `metadata.flow.id`. The first also holds the drawing. */
-import { send, url } from "../api/client";
+import { ifMatch, readUnchanged, send, url } from "../api/client";
 import { checkSql, saveRule, type Rule } from "../api/rules";
 import { valueAt } from "../forms/fields";
 import { parseGraph } from "./file";
@@ -65,30 +65,28 @@ export function loadFlow(id: string, all: Rule[]): Flow {
   return { id, rules, graph: toGraph(rules), versions };
 }
 
-/** Every statement is compiled before the first rule is changed. */
+const contentOf = ({ sql, actions, metadata }: Rule) => [sql, actions, metadata];
+
+/** Every statement is compiled, and every rule checked for changes by others, before the first rule is changed. */
 export async function saveFlow(old: Flow, graph: Graph) {
   const routes = toRoutes(graph);
   for (const { sql } of routes) await checkSql(sql);
+  const rules = await Promise.all(
+    old.rules.map((rule) => readUnchanged(url`/rules/${rule.id}`, contentOf(rule), contentOf)),
+  );
   const versions = [{ at: Date.now(), graph }, ...old.versions].slice(0, VERSIONS_MAX);
   while (versions.length > 1 && JSON.stringify(versions).length > VERSIONS_BYTES_MAX) versions.pop();
   const taken = new Set(old.rules.map(({ id }) => id));
   for (const [route, { sql, actions }] of routes.entries()) {
-    const existing = old.rules[route];
+    const existing = rules[route];
     let id = existing?.id ?? old.id;
     for (let number = 2; !existing && taken.has(id); number += 1) id = `${old.id}_${number}`;
     taken.add(id);
     const flow = route === 0 ? { id: old.id, versions: JSON.stringify(versions) } : { id: old.id, route };
     await saveRule(
-      {
-        enable: old.rules[0]?.enable ?? true,
-        ...existing,
-        id,
-        sql,
-        actions,
-        metadata: { ...existing?.metadata, flow },
-      },
-      existing !== undefined,
+      { enable: rules[0]?.enable ?? true, ...existing, id, sql, actions, metadata: { ...existing?.metadata, flow } },
+      existing,
     );
   }
-  for (const { id } of old.rules.slice(routes.length)) await send("DELETE", url`/rules/${id}`);
+  for (const rule of rules.slice(routes.length)) await send("DELETE", url`/rules/${rule.id}`, undefined, ifMatch(rule));
 }

@@ -1,5 +1,5 @@
 /** The dialogs that create and edit connectors, actions and sources, drawn from the schemas that the broker publishes. */
-import { send, url, type Json } from "../api/client";
+import { ifMatch, send, url, type Json } from "../api/client";
 import { idOf, type Resource } from "../api/rules";
 import { t } from "../locale/translate";
 import { openChoices, type Choice } from "../ui/controls";
@@ -39,7 +39,7 @@ function configure(role: Role, kind: Kind, { existing, connectors, intro, saved 
     test: (body) => send("POST", `/${role}s_probe`, { ...body, type: kind.type }),
     submit: ({ name, ...body }) =>
       existing
-        ? send("PUT", url`/${role}s/${idOf(existing)}`, body)
+        ? send("PUT", url`/${role}s/${idOf(existing)}`, body, ifMatch(existing))
         : send("POST", `/${role}s`, { ...body, name, type: kind.type }),
     after: (resource) => saved?.(resource as Resource),
   });
@@ -47,8 +47,11 @@ function configure(role: Role, kind: Kind, { existing, connectors, intro, saved 
 
 const load = () => Promise.all([send<Kind[]>("GET", "/connector_schemas"), send<Resource[]>("GET", "/connectors")]);
 
-export async function editResource(role: Role, existing: Resource) {
-  const [kinds, connectors] = await load();
+export async function editResource(role: Role, shown: Resource) {
+  const [[kinds, connectors], existing] = await Promise.all([
+    load(),
+    send<Resource>("GET", url`/${role}s/${idOf(shown)}`),
+  ]);
   const kind = kinds.find(({ type }) => type === existing.type);
   if (kind) configure(role, kind, { existing, connectors: namesOf(connectors, kind) });
 }

@@ -2,7 +2,7 @@
 import { Button, Modal, Notification } from "@mantine/core";
 import { useEffect, type ReactNode } from "react";
 import { useLocation } from "react-router";
-import { messageOf } from "../api/client";
+import { messageOf, onOpenAccess } from "../api/client";
 import { refresh } from "../api/queries";
 import { expired } from "../api/session";
 import { t } from "../locale/translate";
@@ -34,6 +34,8 @@ export async function approve(verb: string, content: ReactNode) {
   });
   if (!yes) throw new Cancelled();
 }
+
+onOpenAccess((warning) => approve(t("Open the broker"), <b>{warning}</b>));
 
 /** Runs a change, reports its failure, and reloads what is on screen. */
 export async function perform(change: () => unknown, done?: string) {

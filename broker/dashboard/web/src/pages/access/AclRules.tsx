@@ -1,6 +1,6 @@
 import { useQuery } from "@tanstack/react-query";
 import { ArrowUp, Download, Trash2, Upload } from "lucide-react";
-import { download, find, send, url, type Schemas } from "../../api/client";
+import { download, find, ifMatch, readUnchanged, send, url, type Schemas } from "../../api/client";
 import { useDocument, useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
@@ -108,10 +108,11 @@ function RuleTable({ kind }: { kind: string }) {
       await approveChange(change, t("Delete {name}? This cannot be undone.", { name: deleted.topic }), t("Delete"));
     else if ((await readDatabase())?.enable) await approveChange(change);
     const path = pathOf(kind, nameOf(owner) ?? "");
-    if (rules.length === 0) return send("DELETE", path);
+    const headers = ifMatch(await readUnchanged<Owner>(path, owner.rules, (current) => current.rules));
+    if (rules.length === 0) return send("DELETE", path, undefined, headers);
     return kind === "all"
-      ? send("POST", `${path}?existing=replace`, { rules })
-      : send("PUT", path, { ...owner, rules });
+      ? send("POST", `${path}?existing=replace`, { rules }, headers)
+      : send("PUT", path, { ...owner, rules }, headers);
   };
   const conditions = (rule: Rule) =>
     Object.entries(rule)

@@ -1,5 +1,5 @@
 import { Link } from "react-router";
-import { api, send, type Json } from "../../api/client";
+import { api, ifMatch, send, type Json } from "../../api/client";
 import { LIVE, refresh, useDocument, useGet } from "../../api/queries";
 import { canWrite } from "../../api/session";
 import { Form } from "../../forms/Form";
@@ -38,15 +38,14 @@ export function Authorization() {
   const list = useGet(SOURCES);
   const kind = sourceChain(list.data?.sources);
   const add = () => addEntry(t("Add source"), kind, aclSources());
-  async function save(settings: Json) {
-    const old = await send<Json>("GET", SETTINGS);
+  async function save(settings: Json, old: Json) {
     const disconnects = settings.deny_action === "disconnect" && old.deny_action !== "disconnect";
     if (settings.no_match !== old.no_match || disconnects)
       await approveChange(
         { no_match: String(settings.no_match) },
         disconnects ? t("A client is then disconnected at every denied publish or subscribe.") : undefined,
       );
-    await send("PUT", SETTINGS, settings);
+    await send("PUT", SETTINGS, settings, ifMatch(old));
     await refresh();
     notify(t("Saved"));
   }
@@ -93,7 +92,7 @@ export function Authorization() {
                 readOnly={!canWrite()}
                 initial={settings}
                 draft="page"
-                submit={save}
+                submit={(request) => save(request, settings)}
                 fields={[
                   { name: "no_match", label: t("Default decision"), options: keywords("deny", "allow") },
                   { name: "deny_action", label: t("On denial"), options: keywords("ignore", "disconnect") },

@@ -2,7 +2,7 @@
 import { ArrowDown, ArrowUp, GripVertical, Trash2 } from "lucide-react";
 import { useRef, type ReactNode } from "react";
 import { Link } from "react-router";
-import { send, url, type Json } from "../../api/client";
+import { ifMatch, OPEN_ACCESS, readForUpdate, readUnchanged, send, url, type Json } from "../../api/client";
 import { LIVE, useDocument } from "../../api/queries";
 import { canWrite } from "../../api/session";
 import { MASK } from "../../forms/fields";
@@ -82,10 +82,11 @@ export const isOfKind = (entry: Json, identity: Json) =>
 const settingsOf = (entry: Entry): Json => ({ ...entry, id: undefined, config: undefined });
 
 export async function setEnabled({ path, probePath, review }: ChainKind, entry: Entry, enable: boolean) {
-  const edit = { id: entry.id, settings: { ...settingsOf(entry), enable } };
+  const { current, save } = await readForUpdate<Entry>(path + url`/${entry.id}`);
+  const edit = { id: entry.id, settings: { ...settingsOf(current), enable } };
   if (enable && hasServer(entry)) await approveBackend(probePath, { id: entry.id });
   await review(edit, enable ? 1 : -1);
-  await send("PUT", path + url`/${entry.id}`, edit.settings);
+  await save(edit.settings);
 }
 
 function Measured({ path, counter }: { path: string; counter?: string }) {
@@ -108,7 +109,8 @@ export function Chain({ kind, entries, backends, counters, empty, link }: Props)
   const backendOf = (entry: Entry) => backends.find(({ identity }) => isOfKind(entry, identity));
   async function remove(entry: Entry) {
     await review({ id: entry.id, delete: true }, entry.enable ? -1 : 0);
-    await send("DELETE", pathOf(entry));
+    // The review has warned that no entry is left.
+    await send("DELETE", pathOf(entry), undefined, entry.enable && entries.length === 1 ? OPEN_ACCESS : {});
   }
   const move = (from: number, to: number) => {
     const [entry, other] = [entries[from], entries[to]];
@@ -118,7 +120,12 @@ export function Chain({ kind, entries, backends, counters, empty, link }: Props)
       .toSpliced(from, 1)
       .toSpliced(to, 0, entry)
       .map(({ id }) => ({ [kind.orderKey]: id }));
-    void perform(() => review({ id: entry.id, position }, 0).then(() => send("PUT", `${path}/order`, order)));
+    const idsOf = (list: Entry[] | { sources: Entry[] }) =>
+      ("sources" in list ? list.sources : list).map(({ id }) => id);
+    void perform(async () => {
+      await review({ id: entry.id, position }, 0);
+      await send("PUT", `${path}/order`, order, ifMatch(await readUnchanged(path, idsOf(entries), idsOf)));
+    });
   };
   const edit = (entry: Entry, backend: Backend) =>
     openForm(backend.name, {
@@ -130,7 +137,7 @@ export function Chain({ kind, entries, backends, counters, empty, link }: Props)
         const change = { id: entry.id, settings };
         if (hasServer(settings) || settings.use_jwks) await approveBackend(probePath, change);
         if (entry.enable || settings.enable) await review(change, Number(settings.enable) - Number(entry.enable));
-        await send("PUT", pathOf(entry), settings);
+        await send("PUT", pathOf(entry), settings, ifMatch(entry));
       },
     });
   return (
@@ -182,7 +189,9 @@ export function Chain({ kind, entries, backends, counters, empty, link }: Props)
               disabled={index === entries.length - 1}
               onClick={() => move(index, index + 1)}
             />
-            {backend && <Edit onClick={() => edit(entry, backend)} />}
+            {backend && (
+              <Edit onClick={() => perform(async () => edit(await send<Entry>("GET", pathOf(entry)), backend))} />
+            )}
             <IconCommand
               label={t("Delete")}
               icon={<Trash2 />}

@@ -1,6 +1,6 @@
 import { Switch } from "@mantine/core";
 import { Download, KeyRound, Trash2, Upload } from "lucide-react";
-import { api, readPages, saveFile, url, type Schemas } from "../../api/client";
+import { api, readForUpdate, readPages, saveFile, url, type Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
@@ -48,7 +48,6 @@ export function Users() {
     { keep: true },
   );
   const params = { path: { id } };
-  const paramsOf = ({ user_id }: Schemas["UserView"]) => ({ path: { id, user_id } });
   const fields = (isNew: boolean): Field[] => [
     { name: "user_id", label: t("Username"), required: true, fixed: !isNew },
     { name: "password", label: t("Password"), kind: "password", required: isNew },
@@ -65,14 +64,15 @@ export function Users() {
       fields: fields(true),
       submit: (body) => api.POST("/authentication/{id}/users", { params, body }),
     });
-  const edit = (user: Schemas["UserView"]) =>
+  async function edit(user: Schemas["UserView"]) {
+    const { current, save } = await readForUpdate(url`/authentication/${id}/users/${user.user_id}`);
     openForm<Schemas["ChangedUser"]>(user.user_id, {
       single: true,
       fields: fields(false),
-      initial: user,
-      submit: ({ password, is_superuser }) =>
-        api.PUT(ONE, { params: paramsOf(user), body: { password, is_superuser } }),
+      initial: current,
+      submit: ({ password, is_superuser }) => save({ password, is_superuser }),
     });
+  }
   return (
     <Page
       title={t("Users")}
@@ -107,7 +107,7 @@ export function Users() {
           ]}
           controls={(row) => (
             <>
-              <Edit onClick={() => edit(row)} />
+              <Edit onClick={() => perform(() => edit(row))} />
               <IconCommand
                 label={t("Delete")}
                 icon={<Trash2 />}

@@ -2,7 +2,7 @@ import { TextInput } from "@mantine/core";
 import { useDebouncedValue } from "@mantine/hooks";
 import { Eraser, Eye, MailX } from "lucide-react";
 import { useState } from "react";
-import { api, send, url, type Schemas } from "../../api/client";
+import { api, readForUpdate, send, url, type Schemas } from "../../api/client";
 import { LIVE, useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
@@ -139,12 +139,14 @@ function Controls({ kind, stream }: { kind: Kind; stream: Stream }) {
   const params = { path: { name } };
   // The API keeps the value of an omitted field.
   const emptied = kind === "queue" ? { dead_letter_topic: "" } : {};
-  const edit = () =>
+  async function edit() {
+    const { current, save } = await readForUpdate<Stream>(url`/${kind}/${name}`);
     openForm<Stream>(name, {
       fields: fields(kind, true),
-      initial: stream,
-      submit: (body) => api.PUT(`/${kind}/{name}`, { params, body: { ...emptied, ...body } }),
+      initial: current,
+      submit: (body) => save({ ...emptied, ...body }),
     });
+  }
   const purge = () =>
     confirm(t("Purge"), t("Delete all messages of {name}?", { name }), () =>
       api.DELETE(`/${kind}/{name}/messages`, { params }),
@@ -163,7 +165,7 @@ function Controls({ kind, stream }: { kind: Kind; stream: Stream }) {
           onClick={() => openDialog(t("Dead letters of {name}", { name }), <DeadLetters name={name} />, 960)}
         />
       )}
-      <Edit onClick={edit} />
+      <Edit onClick={() => perform(edit)} />
       <IconCommand label={t("Purge")} icon={<Eraser />} onClick={purge} />
       <Delete
         name={name}

@@ -1,4 +1,4 @@
-import { api, send, type Json } from "../../api/client";
+import { api, ifMatch, send, type Json } from "../../api/client";
 import { SLOW, useDocument, useGet } from "../../api/queries";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
@@ -16,7 +16,7 @@ export function SlowSubscriptions() {
     openForm(t("Settings"), {
       single: true,
       initial: settings,
-      submit: (body) => send("PUT", SETTINGS, body),
+      submit: (body) => send("PUT", SETTINGS, body, ifMatch(settings)),
       fields: [
         { name: "enable", label: t("Record slow deliveries"), kind: "switch" },
         { name: "threshold", label: t("Threshold") },

@@ -3,9 +3,9 @@ import { useHotkeys } from "@mantine/hooks";
 import { ReactFlowProvider, useReactFlow, useViewportStore } from "@xyflow/react";
 import { CodeXml, Download, FlaskConical, History, Network, Redo2, Undo2, Upload } from "lucide-react";
 import { useEffect, useState } from "react";
-import { messageOf, saveFile } from "../../api/client";
-import { refresh } from "../../api/queries";
-import { useRuleCounts, useRules } from "../../api/rules";
+import { ApiError, messageOf, saveFile } from "../../api/client";
+import { queries, refresh } from "../../api/queries";
+import { ALL_RULES, useRuleCounts, useRules, type Rule } from "../../api/rules";
 import { canWrite } from "../../api/session";
 import { RuleWarning } from "../../editor/RenderedAction";
 import { TestPane } from "../../editor/TestPane";
@@ -61,6 +61,8 @@ function Board({ flow, named }: { flow: Flow; named: (id: string) => void }) {
   const view = useReactFlow();
   const traffic = useTraffic(flow);
   const [name, setName] = useState(flow.id);
+  // Not `flow`, which follows the changes of others while the drawing does not.
+  const [basis, setBasis] = useState(flow);
   const [failure, setFailure] = useState<string>();
   const [isSaving, setSaving] = useState(false);
   const [saved, setSaved] = useState(JSON.stringify(graph));
@@ -107,13 +109,19 @@ function Board({ flow, named }: { flow: Flow; named: (id: string) => void }) {
   async function save() {
     if (!name) throw new Error(t("Give the flow a name."));
     setSaving(true);
+    let isStale = false;
     try {
-      await saveFlow({ ...flow, id: name }, graph);
+      await saveFlow({ ...basis, id: name }, graph);
       setSaved(JSON.stringify(graph));
       notify(t("Saved"));
+    } catch (error) {
+      isStale = error instanceof ApiError && error.status === 412;
+      throw error;
     } finally {
       // After a failure too: some of the rules may exist.
       await refresh();
+      const rules = queries.getQueryData<{ data: Rule[] }>([ALL_RULES]);
+      if (rules && !isStale) setBasis(loadFlow(name, rules.data));
       setSaving(false);
     }
     named(name);

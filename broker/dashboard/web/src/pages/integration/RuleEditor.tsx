@@ -104,12 +104,14 @@ function Editor({ initial, sample, named }: { initial: Rule; sample?: Json; name
   const events = useEvents();
   const [saved, setSaved] = useState(initial);
   const exists = initial.id !== "";
+  // Not `initial`, which follows the changes of others while the input does not.
+  const [basis, setBasis] = useState(initial);
   useUnsavedWarning(rule !== saved);
   const change = (changes: Partial<Rule>) => setRule((old) => ({ ...old, ...changes }));
   async function save() {
     setFailure(undefined);
     try {
-      await saveRule(rule, exists);
+      setBasis(await saveRule(rule, exists ? basis : undefined));
       setSaved(rule);
       notify(t("Saved"));
       await refresh();

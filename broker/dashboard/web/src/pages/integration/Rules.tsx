@@ -2,7 +2,7 @@ import { Workflow } from "lucide-react";
 import { Link, useNavigate } from "react-router";
 import { send, url } from "../../api/client";
 import { useActionStates } from "../../api/health";
-import { saveRule, useRuleCounts, useRules, type Rule } from "../../api/rules";
+import { useRuleCounts, useRules, type Rule } from "../../api/rules";
 import { ActionStatus } from "../../editor/ActionStatus";
 import { actionName } from "../../flow/appearance";
 import type { Action } from "../../flow/model";
@@ -85,7 +85,11 @@ export function Rules() {
                 [
                   t("Enabled"),
                   (row) => (
-                    <Toggle name={row.id} on={row.enable} set={(enable) => saveRule({ ...row, enable }, true)} />
+                    <Toggle
+                      name={row.id}
+                      on={row.enable}
+                      set={(enable) => send("PUT", url`/rules/${row.id}`, { enable })}
+                    />
                   ),
                 ],
               ]}

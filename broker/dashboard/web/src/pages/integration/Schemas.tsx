@@ -1,12 +1,12 @@
 import { Eye } from "lucide-react";
-import { send, url } from "../../api/client";
+import { readForUpdate, send, url } from "../../api/client";
 import { useDocument } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { Add, Delete, Edit, IconCommand } from "../../ui/controls";
 import { Card, CodeBlock, Page, Tags } from "../../ui/layout";
-import { openDialog } from "../../ui/overlays";
+import { openDialog, perform } from "../../ui/overlays";
 import { QueryTable } from "../../ui/Table";
 
 interface Schema {
@@ -34,12 +34,14 @@ const fields = (exists: boolean): Field[] => [
 const pathOf = ({ name }: Schema) => url`/schema_registry/${name}`;
 const add = () =>
   openForm(t("Add schema"), { fields: fields(false), submit: (body) => send("POST", "/schema_registry", body) });
-const edit = (schema: Schema) =>
+async function edit(schema: Schema) {
+  const { current, save } = await readForUpdate(pathOf(schema));
   openForm(schema.name, {
     fields: fields(true),
-    initial: schema,
-    submit: (body) => send("PUT", pathOf(schema), { ...body, name: undefined }),
+    initial: current,
+    submit: (body) => save({ ...body, name: undefined }),
   });
+}
 
 export function Schemas() {
   return (
@@ -65,7 +67,7 @@ export function Schemas() {
                 icon={<Eye />}
                 onClick={() => openDialog(row.name, <CodeBlock>{row.source}</CodeBlock>)}
               />
-              <Edit onClick={() => edit(row)} />
+              <Edit onClick={() => perform(() => edit(row))} />
               <Delete name={row.name} run={() => send("DELETE", pathOf(row))} />
             </>
           )}

@@ -1,5 +1,5 @@
 import { KeyRound } from "lucide-react";
-import { send, url } from "../../api/client";
+import { readForUpdate, send, staleError, url } from "../../api/client";
 import { useDocument } from "../../api/queries";
 import { session } from "../../api/session";
 import type { Field } from "../../forms/fields";
@@ -8,6 +8,7 @@ import { keyword, keywords } from "../../locale/keywords";
 import { t } from "../../locale/translate";
 import { Add, Delete, Edit, IconCommand } from "../../ui/controls";
 import { Card, Page, Tags } from "../../ui/layout";
+import { perform } from "../../ui/overlays";
 import { QueryTable } from "../../ui/Table";
 import { changePassword } from "./password";
 
@@ -33,13 +34,17 @@ const add = () =>
     ],
   });
 
-const edit = ({ username, role, description }: User) =>
+async function edit({ username }: User) {
+  const { current, save } = await readForUpdate<User[]>("/users");
+  const user = current.find((it) => it.username === username);
+  if (!user) throw staleError();
   openForm(username, {
     single: true,
     fields: fields(),
-    initial: { role, description },
-    submit: (body) => send("PUT", url`/users/${username}`, { description: "", ...body }),
+    initial: { role: user.role, description: user.description },
+    submit: (body) => save({ description: "", ...body }, url`/users/${username}`),
   });
+}
 
 export function Administrators() {
   return (
@@ -67,7 +72,7 @@ export function Administrators() {
                 icon={<KeyRound />}
                 onClick={() => changePassword(row.username)}
               />
-              <Edit onClick={() => edit(row)} />
+              <Edit onClick={() => perform(() => edit(row))} />
             </>
           )}
         />

@@ -1,5 +1,5 @@
 import { Undo2 } from "lucide-react";
-import { api, type Schemas } from "../../api/client";
+import { api, ifMatch, send, url, type Schemas } from "../../api/client";
 import { SLOW, useGet } from "../../api/queries";
 import { t } from "../../locale/translate";
 import { IconCommand } from "../../ui/controls";
@@ -54,6 +54,8 @@ export function ConfigHistory() {
   const cluster = useGet("/cluster").data;
 
   async function rollBack(version: number) {
+    // The rollback does only what its preview has said.
+    const headers = ifMatch(await send<object>("GET", node ? url`/configs?node=${node}` : "/configs"));
     const { data: preview } = await api.POST("/config/rollback", { params, body: { version, dry_run: true } });
     const { data: revisions = [] } = await history.refetch();
     const keys = new Set(revisions.filter((it) => it.version > version).flatMap((it) => it.keys));
@@ -70,7 +72,7 @@ export function ConfigHistory() {
         </Banner>
       </>,
     );
-    await api.POST("/config/rollback", { params, body: { version } });
+    await api.POST("/config/rollback", { params, headers, body: { version } });
   }
 
   return (

@@ -2,7 +2,7 @@
 import { Button, FileButton } from "@mantine/core";
 import { ArrowDown, ArrowUp, Eye, SlidersHorizontal, Upload } from "lucide-react";
 import { useRef } from "react";
-import { send, upload, url, type Json, type Schemas } from "../../api/client";
+import { ifMatch, readForUpdate, send, upload, url, type Json, type Schemas } from "../../api/client";
 import { LIVE, useDocument, useGet } from "../../api/queries";
 import { canWrite } from "../../api/session";
 import type { Field } from "../../forms/fields";
@@ -52,12 +52,13 @@ async function configure(plugin: Plugin) {
     intro: fields.length === 0 && t("This plugin has no settings."),
     fields,
     initial,
-    submit: (body) => send("PUT", `${path}/config`, body),
+    submit: (body) => send("PUT", `${path}/config`, body, ifMatch(initial)),
   });
 }
 
-function limit(plugin: Plugin) {
-  const { topics, failed_action, fuel, max_memory } = plugin;
+async function limit(plugin: Plugin) {
+  const { current, save } = await readForUpdate<Plugin>(pluginPath(plugin));
+  const { topics, failed_action, fuel, max_memory } = current;
   openForm(plugin.name, {
     fields: [
       { name: "fuel", label: t("Fuel per call"), kind: "number", required: true },
@@ -66,7 +67,7 @@ function limit(plugin: Plugin) {
       failedAction(),
     ],
     initial: { topics, failed_action, fuel, max_memory },
-    submit: (body) => send("PUT", pluginPath(plugin), { topics: [], ...body }),
+    submit: (body) => save({ topics: [], ...body }),
   });
 }
 
@@ -168,7 +169,7 @@ function Installed() {
           <IconCommand forViewers label={t("View")} icon={<Eye />} onClick={() => perform(() => describe(row))} />
           <Order path={pluginPath(row)} names={names} index={index} />
           <Edit onClick={() => perform(() => configure(row))} />
-          <IconCommand label={t("Limits")} icon={<SlidersHorizontal />} onClick={() => limit(row)} />
+          <IconCommand label={t("Limits")} icon={<SlidersHorizontal />} onClick={() => perform(() => limit(row))} />
           <Delete name={row.name} run={() => send("DELETE", pluginPath(row))} />
         </>
       )}
@@ -186,7 +187,8 @@ function editServer(server?: Server) {
       ...clientTls(false),
     ],
     initial: server,
-    submit: (body) => (server ? send("PUT", serverPath(server), body) : send("POST", "/exhooks", body)),
+    submit: (body) =>
+      server ? send("PUT", serverPath(server), body, ifMatch(server)) : send("POST", "/exhooks", body),
   });
 }
 
@@ -211,7 +213,7 @@ function Servers() {
             <Toggle
               name={row.name}
               on={row.enable}
-              set={(enable) => send("PUT", serverPath(row), { ...row, enable })}
+              set={(enable) => readForUpdate(serverPath(row)).then(({ current, save }) => save({ ...current, enable }))}
             />
           ),
         ],
@@ -219,7 +221,7 @@ function Servers() {
       controls={(row, index) => (
         <>
           <Order path={serverPath(row)} names={names} index={index} />
-          <Edit onClick={() => editServer(row)} />
+          <Edit onClick={() => perform(() => send<Server>("GET", serverPath(row)).then(editServer))} />
           <Delete name={row.name} run={() => send("DELETE", serverPath(row))} />
         </>
       )}

@@ -2,7 +2,7 @@ import { useQuery } from "@tanstack/react-query";
 import { Download, RotateCcw } from "lucide-react";
 import { useMemo } from "react";
 import { Link } from "react-router";
-import { api, saveFile, send, type Schemas } from "../../api/client";
+import { api, ifMatch, readUnchanged, saveFile, send, type Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
@@ -23,9 +23,12 @@ import { SectionIndex, sectionOf, sectionTitle } from "./sections";
 const ACCESS_KEY =
   /(^|\.)(authentication|authorization\.(sources|no_match|deny_action)|allow_anonymous|enable_authn|banned\.file)\b/;
 
-async function change(key: string, value: unknown) {
+/** `shown` is the value that the user has edited. */
+async function change(key: string, value: unknown, shown?: Value | null) {
   if (ACCESS_KEY.test(key)) await approveChange({ values: { [key]: value } });
-  return send<Schemas["ConfigReport"]>("PUT", "/configs", { [key]: value });
+  const valueIn = (all: Value[]) => all.find((it) => it.key === key)?.value;
+  const basis = shown ? await readUnchanged("/configs", shown.value, valueIn) : undefined;
+  return send<Schemas["ConfigReport"]>("PUT", "/configs", { [key]: value }, ifMatch(basis));
 }
 
 function Origin({ origin }: { origin: Schemas["ConfigOrigin"] }) {
@@ -119,7 +122,7 @@ function edit(row: Row) {
     intro: declared?.description,
     initial: { value: old?.value },
     fields: [valueField(row, old?.value)],
-    submit: (request) => change(key, request.value ?? ""),
+    submit: (request) => change(key, request.value ?? "", row.current),
     after: (report) =>
       openDialog(
         t("Saved"),

@@ -1,4 +1,4 @@
-import { send, url, type Json, type Schemas } from "../../api/client";
+import { ifMatch, send, staleError, url, type Json, type Schemas } from "../../api/client";
 import { SLOW, useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
@@ -24,7 +24,14 @@ const options = (labels: Record<string, string>) => Object.entries(labels).map((
 const isSigned = (preset: unknown) => preset === "dingtalk" || preset === "feishu";
 const pathOf = ({ name }: Webhook) => url`/alarms/webhooks/${name}`;
 
-function edit(former?: Webhook) {
+async function edit(name: string) {
+  const all = await send<Webhook[]>("GET", "/alarms/webhooks");
+  const former = all.find((webhook) => webhook.name === name);
+  if (!former) throw staleError();
+  configure(former, all);
+}
+
+function configure(former?: Webhook, basis?: Webhook[]) {
   const secret: Field = {
     name: "signing_secret",
     label: t("Signing secret"),
@@ -43,7 +50,7 @@ function edit(former?: Webhook) {
     ],
     submit: ({ name, preset, url, severity, signing_secret = "" }: Json) => {
       const body = { name, preset, url, severity, signing_secret: isSigned(preset) ? signing_secret : "" };
-      return former ? send("PUT", pathOf(former), body) : send("POST", "/alarms/webhooks", body);
+      return former ? send("PUT", pathOf(former), body, ifMatch(basis)) : send("POST", "/alarms/webhooks", body);
     },
   });
 }
@@ -61,7 +68,7 @@ function delivery({ error, last_success_at }: Webhook) {
 export function Webhooks() {
   const webhooks = useGet("/alarms/webhooks", {}, { every: SLOW });
   return (
-    <Card flush title={t("Webhooks")} actions={<Add label={t("Add webhook")} onClick={() => edit()} />}>
+    <Card flush title={t("Webhooks")} actions={<Add label={t("Add webhook")} onClick={() => configure()} />}>
       <QueryTable
         stacked
         query={webhooks}
@@ -86,7 +93,7 @@ export function Webhooks() {
                 perform(() => send("POST", `${pathOf(row)}/test`), t("The webhook accepted the test message."))
               }
             />
-            <Edit onClick={() => edit(row)} />
+            <Edit onClick={() => perform(() => edit(row.name))} />
             <Delete name={row.name} run={() => send("DELETE", pathOf(row))} />
           </>
         )}
