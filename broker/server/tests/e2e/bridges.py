@@ -2,25 +2,37 @@
 
 import json
 import urllib.error
+import urllib.request
 
 from broker import Broker, until
 
 # Short pauses between retries and health checks.
 QUICK = {"health_check_interval": "200ms"}
+# Confirms a change that ends authentication or the ACL.
+OPEN_ACCESS = {"Skein-Confirm": "open-access"}
 
 
-def call(broker: Broker, method: str, path: str, body=None):
-    """The error status (200 for any success) and the JSON of the response."""
+def exchange(broker: Broker, method: str, path: str, body=None, headers=None):
+    """The status, the JSON and the headers of the response."""
+    request = broker.request(method, f"/api/v5{path}", body)
+    request.headers |= headers or {}
     try:
-        text = broker.ask(method, f"/api/v5{path}", body, timeout=30)
+        response = urllib.request.urlopen(request, timeout=30)
     except urllib.error.HTTPError as error:
-        return error.code, json.loads(error.read())
-    return 200, json.loads(text) if text else None
+        response = error
+    with response:
+        return response.status, json.loads(response.read() or "null"), response.headers
 
 
-def ok(broker: Broker, method: str, path: str, body=None):
+def call(broker: Broker, method: str, path: str, body=None, headers=None):
+    """The error status (200 for any success) and the JSON of the response."""
+    status, answer, _ = exchange(broker, method, path, body, headers)
+    return 200 if status < 300 else status, answer
+
+
+def ok(broker: Broker, method: str, path: str, body=None, headers=None):
     """The JSON of a response that must be a success."""
-    status, answer = call(broker, method, path, body)
+    status, answer = call(broker, method, path, body, headers)
     assert status == 200, answer
     return answer
 

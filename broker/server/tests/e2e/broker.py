@@ -143,6 +143,11 @@ class Broker:
 
     def ask(self, method, path, body=None, key=None, timeout=DEADLINE) -> str:
         """Asks the control endpoint with `key`, `name:secret`, or with that of the data folder; none: `""`."""
+        with urllib.request.urlopen(self.request(method, path, body, key), timeout=timeout) as answer:
+            return answer.read().decode()
+
+    def request(self, method, path, body=None, key=None) -> urllib.request.Request:
+        """The request that `ask` sends."""
         if differential():
             pytest.skip("asks Skein's own endpoint")
         own = Path(self.folder, self.settings["node.data_dir"], "api.key")
@@ -153,9 +158,7 @@ class Broker:
             body = json.dumps(body)
             headers["Content-Type"] = "application/json"
         url = f"http://{HOST}:{self.api_port}{path}"
-        request = urllib.request.Request(url, None if body is None else body.encode(), headers, method=method)
-        with urllib.request.urlopen(request, timeout=timeout) as answer:
-            return answer.read().decode()
+        return urllib.request.Request(url, None if body is None else body.encode(), headers, method=method)
 
     def metrics(self) -> dict:
         """Prometheus samples: name with labels -> value; plus the sum over labels under the bare name."""

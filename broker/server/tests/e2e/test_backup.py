@@ -114,7 +114,7 @@ def test_settings_of_an_archive_that_would_prevent_a_start_are_left_out(broker):
     (broker.folder / "acl").write_text("allow all\n")
     ok(broker, "PUT", "/configs", {"authorization.sources": [{"type": "file", "path": "acl"}]})
     name = ok(broker, "POST", "/data/export")["filename"]
-    run(broker, "config", "reset", "authorization.sources")
+    run(broker, "config", "reset", "authorization.sources", "--yes")
     (broker.folder / "acl").unlink()
     rule(broker, 'SELECT * FROM "t"')
     broker.expect_log("settings_not_restored")

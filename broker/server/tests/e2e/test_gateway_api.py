@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from bridges import OPEN_ACCESS, ok
 from broker import HOST, free_port, until
 from test_api import api, run
 from test_gateway_stomp import Raw, login, serve
@@ -91,5 +92,6 @@ def test_authentication_is_set_and_removed_at_run_time(start):
     assert "Login failed" in login(port, "ada", "wrong")
     assert "Login failed" in Raw(port).frame()
     broker.client("anonymous")
-    assert api(broker, "DELETE", path) == (200, None)
+    assert "authentication ends on stomp:tcp:" in api(broker, "DELETE", path)[1]["message"]
+    ok(broker, "DELETE", path, None, OPEN_ACCESS)
     assert Raw(port).frame().startswith("CONNECTED")

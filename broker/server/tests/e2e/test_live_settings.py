@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from bridges import alarms, ok
+from bridges import OPEN_ACCESS, alarms, ok
 from broker import HOST, free_port, until
 from raw import RawClient
 from test_api import run
@@ -121,7 +121,7 @@ def test_an_overridden_acl_is_named_everywhere_until_it_is_reset(broker):
     run(broker, *advice.split()[1:])
     assert ok(broker, "GET", "/config/overrides") == []
     assert broker.client("c").subscribe("secret/#").codes == [0x87]
-    assert advice in run(broker, "config", "set", "authorization.sources", "[]")
+    assert advice in run(broker, "config", "set", "authorization.sources", "[]", "--yes")
     assert "changes alarms.memory, authorization.sources" in run(broker, "config", "rollback", "0", "--dry-run")
 
 
@@ -192,7 +192,7 @@ def test_an_entry_that_is_deleted_from_the_file_but_still_in_force_raises_the_al
 @pytest.mark.config({"mqtt.max_inflight": 7})
 def test_a_change_back_to_the_file_removes_the_override(broker):
     ok(broker, "POST", "/authorization/sources", {"type": "built_in_database", "enable": False})
-    ok(broker, "DELETE", "/authorization/sources/built_in_database")
+    ok(broker, "DELETE", "/authorization/sources/built_in_database", None, OPEN_ACCESS)
     for window in 8, 7:
         change(broker, {"mqtt.max_inflight": window})
     assert json.loads((broker.folder / "data/changes.json").read_text()) == {}

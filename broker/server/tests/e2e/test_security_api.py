@@ -9,6 +9,7 @@ from urllib.parse import urlencode
 import pytest
 
 from backends import Http
+from bridges import OPEN_ACCESS, ok
 from test_accounts import restart
 from test_api import api
 
@@ -70,7 +71,7 @@ def test_authenticators_are_created_reordered_and_deleted(broker, server):
     assert api(broker, "PUT", "/authentication/order", order)[0] == 200
     assert chain(broker) == [BUILT_IN_ID, HTTP_ID]
     for entry in order:
-        assert api(broker, "DELETE", f"/authentication/{entry['id']}")[0] == 200
+        ok(broker, "DELETE", f"/authentication/{entry['id']}", None, OPEN_ACCESS)
     assert api(broker, "DELETE", f"/authentication/{HTTP_ID}")[0] == 404
     broker.client("c")
 
