@@ -28,7 +28,7 @@ impl QueryHandler<'_> {
     ) -> Result<(AclRequest, bool), ReasonCode> {
         let (clients, who) = (self.clients, probe.principal.principal());
         let (settings, mount) = (&clients.settings, self.admit(&probe.principal, now)?);
-        let names = (who.client, who.username.unwrap_or(""));
+        let identity = (who.client, who.username.unwrap_or(""));
         let for_acl = |named: &str| -> Box<str> {
             let (_, topic) = split_prefix(named);
             settings.acl_topic(topic, &mount).unwrap_or(topic).into()
@@ -37,7 +37,7 @@ impl QueryHandler<'_> {
             AclRequest::Publish { topic, qos, retain } => {
                 clients.check_topic(topic)?;
                 let action = RewriteAction::Publish;
-                let named = rewrite_and_mount(&settings.rewrite, &mount, topic, action, names);
+                let named = rewrite_and_mount(&settings.rewrite, &mount, topic, action, identity);
                 if clients.is_reserved(&named) {
                     return Err(ReasonCode::NotAuthorized);
                 }
@@ -53,7 +53,7 @@ impl QueryHandler<'_> {
                 let canonical = clients.streams.catalog.canonical(filter, &mount);
                 let text: &str = canonical.as_deref().unwrap_or(filter);
                 let action = RewriteAction::Subscribe;
-                let named = rewrite_and_mount(&settings.rewrite, &mount, text, action, names);
+                let named = rewrite_and_mount(&settings.rewrite, &mount, text, action, identity);
                 let target =
                     FilterTarget::parse(&named).map_err(|_| ReasonCode::TopicFilterInvalid)?;
                 if let Some((request, _)) = clients.denied_source(&who, target, *qos) {
