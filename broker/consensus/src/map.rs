@@ -132,11 +132,7 @@ impl MapChange {
             }
         }
         let mut next = scratch.filter(|it| it.version() > map.version())?;
-        if next.partitions().any(|(_, it)| it.history > map.version()) {
-            let mut live = importers.clone();
-            live.retain(|id| next.live_node(*id).is_some());
-            next.await_imports(live);
-        }
+        next.await_lost_sessions(map.version(), importers);
         Some(Self::Delta(next.delta_since(map)))
     }
 

@@ -5,6 +5,7 @@ mod command;
 mod count;
 mod delta;
 pub(crate) mod encoding;
+mod imports;
 mod layout;
 mod moves;
 mod partition;

@@ -1,5 +1,7 @@
 //! The column families of the store.
 
+use crate::{Number, PooledBody};
+
 /// A column family: records with one key format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
@@ -115,6 +117,15 @@ impl Family {
     pub fn from_tag(tag: u8) -> Option<Self> {
         Self::ALL.get(usize::from(tag)).copied()
     }
+}
+
+/// Whether a record belongs to the partitions, and not to its node.
+#[must_use]
+pub fn is_replicated(family: Family, key: &[u8]) -> bool {
+    let number = key.first_chunk().map_or(0, |it| u64::from_be_bytes(*it));
+    family == Family::Log
+        || family == Family::Bodies && number >= PooledBody::KEYS.0
+        || Family::PARTITIONED.contains(&family) && Number(number).partition().is_some()
 }
 
 #[cfg(test)]

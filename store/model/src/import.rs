@@ -1,6 +1,8 @@
 //! Data that is imported into a partition from outside its log.
 
 mod codec;
+pub(crate) mod items;
+pub(crate) mod log_tail;
 pub(crate) mod records;
 
 use std::sync::Arc;

@@ -59,10 +59,12 @@ pub use chunk::{
 pub use dedup::{has_message, is_fully_stored};
 pub use due::{Due, Forward};
 pub use event::{Answer, DiskPressure, DiskSpace, Event, Read, RequestId, StoreState};
-pub use family::Family;
+pub use family::{Family, is_replicated};
 pub use format::{FORMAT, FormatError, check_format, format_bytes};
 pub use gc::Gc;
 pub use home::Home;
+pub use import::items::{ImportPhase, ImportReader, VisitItem};
+pub use import::log_tail::LogTail;
 pub use import::records::Record;
 pub use import::{ImportItem, ImportRecord, ImportedSession};
 pub use key::{
@@ -86,7 +88,7 @@ pub use session_kind::{
     ClientSession, ExpirySource, LegacyOwnership, SessionKind, StreamDeclaration,
 };
 pub use snapshot::{OpenSnapshots, SnapshotChunk};
-pub use source::{Source, Visit, prefix_end};
+pub use source::{Source, Visit, VisitUntilError, prefix_end, walk_numbers};
 pub use spelling::canonical_filter;
 pub use stamp::LwwTimestamp;
 pub use stored::{Damage, DamageError, Stored, fails_checksum};

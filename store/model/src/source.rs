@@ -7,6 +7,9 @@ use crate::Family;
 /// Callback for each key and value; breaks to end the scan.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
+/// Callback for each key and value; an error ends the scan.
+pub type VisitUntilError<'a, E> = dyn FnMut(&[u8], &[u8]) -> Result<(), E> + 'a;
+
 /// The first key after all that begin with `prefix`; `None` if there can be none.
 #[must_use]
 pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
@@ -51,6 +54,32 @@ pub trait Source {
         from: Bound<&[u8]>,
         visit: &mut Visit<'_>,
     ) -> Result<(), Self::Error>;
+}
+
+/// Visits the records whose keys begin with a number from `start` up to, but excluding, `end`.
+///
+/// # Errors
+///
+/// If the source can't be read, or `visit` fails.
+pub fn walk_numbers<S: Source, E: From<S::Error>>(
+    source: &S,
+    family: Family,
+    (start, end): (u64, u64),
+    visit: &mut VisitUntilError<'_, E>,
+) -> Result<(), E> {
+    let (start, end, mut failed) = (start.to_be_bytes(), end.to_be_bytes(), None);
+    source.walk(family, &[], Bound::Included(&start), &mut |key, value| {
+        if key >= end.as_slice() {
+            return ControlFlow::Break(());
+        }
+        failed = visit(key, value).err();
+        if failed.is_none() {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    })?;
+    failed.map_or(Ok(()), Err)
 }
 
 #[cfg(test)]

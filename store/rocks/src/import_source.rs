@@ -12,16 +12,14 @@
 
 mod absorb;
 pub(crate) mod copy;
-mod items;
 
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use store_model::{Family, Source, Visit};
+use store_model::{Family, ImportPhase, ImportReader, Source, Visit, VisitItem, VisitUntilError};
 
-pub use self::items::{ImportPhase, VisitItem};
 use crate::checkpoint::sync_folder;
 use crate::incident::Incident;
 use crate::swap::clear;
@@ -131,6 +129,26 @@ impl ImportSource {
         self.is_incomplete
     }
 
+    /// See [`ImportReader::items`].
+    ///
+    /// # Errors
+    ///
+    /// If the source can't be read, or `visit` fails.
+    pub fn items(
+        &self,
+        phase: ImportPhase,
+        visit: &mut VisitItem<'_, io::Error>,
+    ) -> io::Result<u64> {
+        let folder = self.folder.file_name().unwrap_or_default();
+        let reader = ImportReader {
+            source: self,
+            name: self.map().unwrap_or(folder.as_encoded_bytes()),
+            logs: &self.logs,
+            is_incomplete: self.is_incomplete,
+        };
+        reader.items(phase, visit)
+    }
+
     /// Retires a source that is not open without deleting it, because it may have the last copy of records that could not be
     /// imported, such as the queue of a damaged session.
     ///
@@ -221,29 +239,4 @@ fn table_key(family: Family, key: &[u8]) -> Vec<u8> {
     [&[family.tag()][..], key].concat()
 }
 
-type Emit<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
-
-/// Visits the records whose keys begin with a number from `start` up to, but excluding, `end`.
-fn scan<S: Source>(
-    source: &S,
-    family: Family,
-    (start, end): (u64, u64),
-    visit: &mut Emit<'_>,
-) -> io::Result<()>
-where
-    S::Error: std::error::Error + Send + Sync + 'static,
-{
-    let (start, end, mut result) = (start.to_be_bytes(), end.to_be_bytes(), Ok(()));
-    let walked = source.walk(family, &[], Bound::Included(&start), &mut |key, value| {
-        if key >= end.as_slice() {
-            return ControlFlow::Break(());
-        }
-        result = visit(key, value);
-        if result.is_ok() {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
-    });
-    walked.map_err(io::Error::other).and(result)
-}
+type Emit<'a> = VisitUntilError<'a, io::Error>;

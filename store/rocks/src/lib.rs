@@ -75,7 +75,7 @@ pub use import::{
     Existing, ImportError, Imported, Inspection, import, inspect, restore, take_import_discards,
     verify,
 };
-pub use import_source::{ImportPhase, ImportSource, VisitItem};
+pub use import_source::ImportSource;
 pub use kv_table::{Entry, KvTable, KvTableError};
 pub use map_id::{decode_map_file, encode_map_file};
 pub use open::{OpenError, Opened, REPEATED_DAMAGE};

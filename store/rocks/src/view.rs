@@ -3,16 +3,21 @@
 use std::ops::Bound;
 
 use rocksdb::{DB, DBRawIterator, ReadOptions, Snapshot};
-use store_model::{Family, Source, Visit, fails_checksum, prefix_end};
+use store_model::{Family, Source, Visit, fails_checksum, is_replicated, prefix_end};
 use thiserror::Error;
 
 use crate::Database;
-use crate::import_source::copy::is_replicated;
 
 /// A failed read, with the database's error text.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("read failed: {0}")]
 pub struct ReadError(String);
+
+impl From<ReadError> for std::io::Error {
+    fn from(error: ReadError) -> Self {
+        Self::other(error)
+    }
+}
 
 /// A snapshot of the database.
 pub(crate) struct View<'a> {

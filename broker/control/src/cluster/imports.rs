@@ -12,9 +12,10 @@ use std::sync::Arc;
 
 use broker_consensus::{CommittedMap, MapId};
 use cluster_link::NodeId;
-use shard_replication::{PartitionMap, Version};
+use shard_replication::Version;
 use shard_runtime::StoreHandle;
-use store_rocks::{ImportPhase, ImportSource};
+use store_model::ImportPhase;
+use store_rocks::ImportSource;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -103,7 +104,7 @@ impl Imports {
     /// Whether all sessions are back that the partitions of `map` lack.
     pub(super) fn has_imported(&self, map: &CommittedMap) -> bool {
         let state = self.state.borrow();
-        !state.is_pending || state.covered == Some((map.id, last_loss(&map.map)))
+        !state.is_pending || state.covered == Some((map.id, map.map.last_loss()))
     }
 
     /// The peers that this node had before its first map.
@@ -173,7 +174,7 @@ impl Imports {
     ) -> io::Result<()> {
         let (own, mut state) = (transfer.rpc.nodes.own.node, self.state.subscribe());
         loop {
-            let covered = (map, last_loss(&*transfer.map(map)?));
+            let covered = (map, transfer.map(map)?.last_loss());
             for folder in core::mem::take(&mut folders) {
                 let sent = transfer.send_source(folder.clone(), ImportPhase::Sessions, map);
                 if sent.await?.is_provisional {
@@ -185,7 +186,7 @@ impl Imports {
             }
             self.state.send_modify(|it| it.covered = Some(covered));
             let is_awaited = |it: &CommittedMap| {
-                (it.id, last_loss(&it.map)) == covered && it.map.importing().any(|id| id == own)
+                (it.id, it.map.last_loss()) == covered && it.map.importing().any(|id| id == own)
             };
             _ = state
                 .wait_for(|it| !it.map.as_ref().is_some_and(is_awaited))
@@ -217,10 +218,4 @@ impl Imports {
         }
         Ok(())
     }
-}
-
-/// The version in which a partition has last lost entries.
-fn last_loss(map: &PartitionMap) -> Version {
-    let histories = map.partitions().map(|(_, it)| it.history);
-    histories.max().unwrap_or(Version(0))
 }

@@ -1,4 +1,4 @@
-//! Continuing without a majority or without a partition's in-sync replicas, and waiting for imports.
+//! Continuing without a majority or without a partition's in-sync replicas.
 
 use std::collections::BTreeSet;
 
@@ -10,16 +10,6 @@ use super::{Partition, PartitionMap};
 const SKIPPED_VERSIONS: u64 = 8192;
 
 impl PartitionMap {
-    /// Keeps the partitions closed until each of `nodes` has imported its sessions or is removed.
-    pub fn await_imports(&mut self, nodes: impl IntoIterator<Item = NodeId>) {
-        self.importing.extend(nodes);
-    }
-
-    /// The nodes for whose imports the partitions are closed.
-    pub fn importing(&self) -> impl Iterator<Item = NodeId> {
-        self.importing.iter().copied()
-    }
-
     /// Whether a commit needs only one copy, as in a cluster of one node.
     #[must_use]
     pub fn is_unreplicated(&self) -> bool {

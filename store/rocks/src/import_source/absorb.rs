@@ -5,13 +5,13 @@ use std::io;
 use std::path::Path;
 
 use store_model::{
-    Due, Forward, ImportRecord, Number, Numbers, Operation, StreamWrite, UnixMillis, WallClock,
-    Writer,
+    Due, Forward, ImportPhase, ImportRecord, Number, Numbers, Operation, StreamWrite, UnixMillis,
+    WallClock, Writer,
 };
 use tracing::warn;
 use wire_message::ShardId;
 
-use super::{ImportPhase, ImportSource};
+use super::ImportSource;
 use crate::import::streams::merge_streams;
 use crate::limits::IMPORT_GROUP_BYTES;
 use crate::{Database, Opened};

@@ -1,16 +1,12 @@
 //! Sets data aside: copies it from the store into an import source.
 
-use std::ops::{Bound, ControlFlow};
 use std::path::Path;
 use std::{fs, io};
 
-use store_model::{
-    Answer, Family, Number, Operation, PooledBody, Read, Reader, Refcount, Sink, Source as _,
-    Stored, WallClock, Writer,
-};
+use store_model::{Family, LogTail, Number, PooledBody, Sink as _, Source as _, walk_numbers};
 use wire_message::Seed;
 
-use super::{Emit, IMPORTS, INCOMPLETE_KEY, LOG_KEY, MAP_ID, MAP_KEY, scan, table_key};
+use super::{Emit, IMPORTS, INCOMPLETE_KEY, LOG_KEY, MAP_ID, MAP_KEY, table_key};
 use crate::data_dir::with_parent;
 use crate::kv_table::Loader;
 use crate::swap::clear;
@@ -26,14 +22,6 @@ const DUE: (u64, u64) = (1, u64::MAX);
 /// The number of records of each family.
 type Counts = [u64; Family::ALL.len()];
 
-/// Whether [`Database::move_partitions`] deletes the record.
-pub(crate) fn is_replicated(family: Family, key: &[u8]) -> bool {
-    let number = key.first_chunk().map_or(0, |it| u64::from_be_bytes(*it));
-    family == Family::Log
-        || family == Family::Bodies && number >= PooledBody::KEYS.0
-        || Family::PARTITIONED.contains(&family) && (REPLICATED.0..REPLICATED.1).contains(&number)
-}
-
 impl Database {
     /// Prepares the store of a cluster node. Sets aside its unpartitioned sessions and delayed messages, and its
     /// partitions if they [have lost data](Self::has_lost_data). Safe to repeat after a crash.
@@ -47,15 +35,15 @@ impl Database {
         local.push((Family::Delayed, DUE));
         let mut has_local = false;
         for (family, range) in [(Family::Sessions, LOCAL), (Family::Delayed, DUE)] {
-            scan(&view, family, range, &mut |_, _| {
+            walk_numbers(&view, family, range, &mut |_, _| {
                 has_local = true;
-                Ok(())
+                io::Result::Ok(())
             })?;
         }
         if has_local {
             write_source(data_dir, |emit| {
                 local.iter().try_for_each(|&(family, range)| {
-                    scan(&view, family, range, &mut |key, value| {
+                    walk_numbers(&view, family, range, &mut |key, value| {
                         emit(&table_key(family, key), value)
                     })
                 })
@@ -167,110 +155,28 @@ pub(crate) fn copy_partitions(
     map.map_or(Ok(()), |map| emit(&[MAP_KEY], map))?;
     let mut counts = [0; Family::ALL.len()];
     for family in Family::PARTITIONED {
-        scan(view, family, REPLICATED, &mut |key, value| {
+        walk_numbers(view, family, REPLICATED, &mut |key, value| {
             counts[usize::from(family.tag())] += 1;
             emit(&table_key(family, key), value)
         })?;
     }
-    scan(view, Family::Bodies, PooledBody::KEYS, &mut |key, value| {
+    walk_numbers(view, Family::Bodies, PooledBody::KEYS, &mut |key, value| {
         emit(&table_key(Family::Bodies, key), value)
     })?;
-    let last = view.last_key(Family::Log, &[]).map_err(io::Error::other)?;
+    let last = view.last_key(Family::Log, &[])?;
     let last = last
         .and_then(|key| key.first_chunk().copied())
         .map_or(0, u16::from_be_bytes);
-    let clock = WallClock::default();
     for partition in 0..=last {
-        let answer = Reader::new(view, clock).answer(&Read::LogState { partition });
-        let tail = if let Answer::LogState(state) = answer.map_err(io::Error::other)? {
-            let end = state.applied + state.unapplied.len() as u64;
-            LogTail {
-                last: state.epochs.last().map(|(epoch, _)| [*epoch, end]),
-                unapplied: state
-                    .unapplied
-                    .into_iter()
-                    .map(|it| it.data.into())
-                    .collect(),
-            }
-        } else {
-            LogTail::salvage(view, partition)?
-        };
-        if let Some(last) = tail.last {
+        let tail = LogTail::read(view, partition)?;
+        if let Some((epoch, index)) = tail.last {
             let [high, low] = partition.to_be_bytes();
-            emit(
-                &[LOG_KEY, high, low],
-                last.map(u64::to_be_bytes).as_flattened(),
-            )?;
+            let value = [epoch, index].map(u64::to_be_bytes);
+            emit(&[LOG_KEY, high, low], value.as_flattened())?;
         }
-        for data in tail.unapplied {
-            let mut entries = TableEntries::default();
-            Writer::new(clock, Number(0), 0).apply(
-                &Operation::ApplyLog {
-                    partition,
-                    index: 0,
-                    data: data.into(),
-                },
-                &mut entries,
-            );
-            entries
-                .0
-                .iter()
-                .try_for_each(|(key, value)| emit(key, value))?;
+        for (family, key, value) in tail.writes() {
+            emit(&table_key(family, &key), &value)?;
         }
     }
     Ok(counts)
-}
-
-/// What a source takes from a partition's log.
-#[derive(Default)]
-struct LogTail {
-    /// The epoch and index of the last entry.
-    last: Option<[u64; 2]>,
-    unapplied: Vec<Vec<u8>>,
-}
-
-impl LogTail {
-    /// Reads past the gaps and damaged records of a log. If the applied index is lost, all entries count as unapplied.
-    fn salvage(view: &View<'_>, partition: u16) -> io::Result<Self> {
-        let (mut tail, mut applied) = (Self::default(), 0);
-        let prefix = partition.to_be_bytes();
-        // The trimmed and the applied index sort before the entries.
-        let walked = view.walk(Family::Log, &prefix, Bound::Unbounded, &mut |key, value| {
-            match Stored::decode(Family::Log, key, value) {
-                Ok(Stored::LogTrimmed(_, index) | Stored::LogApplied(_, index)) => {
-                    applied = index.max(applied);
-                }
-                Ok(Stored::LogEntry(found, epoch, data)) => {
-                    tail.last = Some([epoch, found.index]);
-                    if found.index > applied {
-                        tail.unapplied.push(data.to_vec());
-                    }
-                }
-                _ => {}
-            }
-            ControlFlow::Continue(())
-        });
-        walked.map_err(io::Error::other)?;
-        Ok(tail)
-    }
-}
-
-/// The writes of one log entry, without reference counts.
-#[derive(Default)]
-struct TableEntries(Vec<(Vec<u8>, Vec<u8>)>);
-
-impl Sink for TableEntries {
-    fn add(&mut self, _: Family, _: &[u8], _: Refcount) {}
-
-    fn delete(&mut self, family: Family, key: &[u8]) {
-        self.put(family, key, &[]);
-    }
-
-    fn delete_range(&mut self, _: Family, _: &[u8], _: &[u8]) {
-        unreachable!("log entries delete no ranges");
-    }
-
-    fn put(&mut self, family: Family, key: &[u8], value: &[u8]) {
-        self.0.push((table_key(family, key), value.to_vec()));
-    }
 }

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use store_archive::ExportError;
 use store_model::{
-    Due, Family, ImportItem, ImportRecord, Number, Operation, Read, UnixMillis, WallClock,
+    Due, Family, ImportItem, ImportPhase, ImportRecord, Number, Operation, Read, UnixMillis,
+    WallClock,
 };
-use store_rocks::{Existing, ImportPhase, ImportSource, Settings, repair, restore};
+use store_rocks::{Existing, ImportSource, Settings, repair, restore};
 use tempfile::TempDir;
 
 use crate::log::{copy, log};

@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 
 use store_memory::Image;
 use store_model::{
-    Answer, EntryPlace, FORMAT, Family, ImportItem, Number, Operation, Read, StreamRecord,
-    StreamUpdate, StreamWrite, UnixMillis,
+    Answer, EntryPlace, FORMAT, Family, ImportItem, ImportPhase, Number, Operation, Read,
+    StreamRecord, StreamUpdate, StreamWrite, UnixMillis,
 };
 use store_rocks::{
-    Database, Existing, ImportPhase, ImportSource, KvTable, Settings, check, damage_reports, import,
+    Database, Existing, ImportSource, KvTable, Settings, check, damage_reports, import,
 };
 use tempfile::TempDir;
 use wire_message::Seed;

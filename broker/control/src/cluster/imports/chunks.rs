@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::io;
 
 use shard_replication::PartitionId;
-use store_model::{ImportRecord, WallClock};
-use store_rocks::{ImportPhase, ImportSource};
+use store_model::{ImportPhase, ImportRecord, WallClock};
+use store_rocks::ImportSource;
 use tokio::sync::mpsc::Sender;
 
 /// Bytes of a chunk, which its last item and a session's deliveries in flight may exceed. Full: the round is sent.

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use store_model::ImportRecord;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -19,7 +18,8 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use hyper::{Request, StatusCode};
 use shard_engine::{AdminQuery, AdminReply};
 use shard_replication::{Epoch, Incarnation, Member, PartitionId, PartitionMap};
-use store_rocks::{ImportPhase, ImportSource};
+use store_model::{ImportPhase, ImportRecord};
+use store_rocks::ImportSource;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -151,11 +151,9 @@ impl Transfer {
         loop {
             let map = self.map(id)?;
             let last_epoch = |it: PartitionId| Epoch(source.last_entry(it.0).0);
-            if let Some(intact) = intact_partitions(&map, member, last_epoch) {
-                return Ok((intact, false));
-            }
-            if phase == ImportPhase::Sessions && map.importing().any(|it| it == node) {
-                return Ok((without_loss(&map, last_epoch), true));
+            let is_final = map.has_caught_up(member, last_epoch);
+            if is_final || phase == ImportPhase::Sessions && map.importing().any(|it| it == node) {
+                return Ok((map.intact_partitions(last_epoch), !is_final));
             }
             sleep(RETRY_DELAY).await;
         }
@@ -210,62 +208,9 @@ fn decode_request(request: &[u8]) -> Option<(MapId, PartitionId, &[u8])> {
     Some((map, partition, &request[end + 1..]))
 }
 
-/// The partitions that have lost nothing since the last epoch in a copy; `None` until `member` is in sync.
-fn intact_partitions(
-    map: &PartitionMap,
-    member: Member,
-    last_epoch: impl Fn(PartitionId) -> Epoch,
-) -> Option<BTreeSet<u16>> {
-    let is_in_sync = map.partitions().all(|(id, it)| {
-        if it.replicas.contains(&member.node) {
-            it.leader.is_some() && it.isr.contains(&member.node)
-        } else {
-            it.leader.is_some() || last_epoch(id) == Epoch(0)
-        }
-    });
-    (is_in_sync && map.is_live(member)).then(|| without_loss(map, last_epoch))
-}
-
-fn without_loss(map: &PartitionMap, last_epoch: impl Fn(PartitionId) -> Epoch) -> BTreeSet<u16> {
-    let intact = map
-        .partitions()
-        .filter(|(id, it)| it.history.as_epoch() <= last_epoch(*id));
-    intact.map(|(id, _)| id.0).collect()
-}
-
 #[cfg(test)]
 mod tests {
-    use shard_replication::{Command, Registration, Version};
-
     use super::*;
-
-    /// A node that loses its data when it restarts.
-    fn node(number: u8, run: u64) -> Registration {
-        Registration {
-            member: Member {
-                node: NodeId([number; 16]),
-                incarnation: Incarnation(run),
-            },
-            rack: String::new(),
-            weight: 1,
-            lost_data: run > 1,
-            min_version: Version(0),
-            shards: None,
-        }
-    }
-
-    #[test]
-    fn a_copy_waits_for_the_isr_and_replaces_only_lost_entries() {
-        let mut map = PartitionMap::new(1, 2, [node(1, 1), node(2, 1)]).unwrap();
-        let intact =
-            |map: &PartitionMap, run| intact_partitions(map, node(1, run).member, |_| Epoch(1));
-        assert_eq!(intact(&map, 1), Some([0].into()));
-        assert_eq!(intact(&map, 2), None);
-        map.apply(Command::Register(node(1, 2))).unwrap();
-        assert_eq!(intact(&map, 2), None);
-        map.apply(Command::Register(node(2, 2))).unwrap();
-        assert_eq!(intact(&map, 2), Some(BTreeSet::new()));
-    }
 
     #[test]
     fn a_request_matches_its_sample() {

@@ -4,16 +4,14 @@
 //! has only one copy, so its items are simply counted.
 
 use std::collections::BTreeMap;
-use std::io;
 
-use store_model::{
-    Answer, ExpirySource, Family, FlightStage, ImportItem, ImportRecord, ImportedSession,
-    LegacyOwnership, Number, Read, Reader, SessionKind, Stored, StoredEntry, StoredSession,
-    StreamHead, StreamItem, WallClock, is_fully_stored,
-};
 use wire_message::Seed;
 
-use super::{ImportSource, scan};
+use crate::{
+    Answer, ExpirySource, Family, FlightStage, ImportItem, ImportRecord, ImportedSession,
+    LegacyOwnership, Number, Read, Reader, SessionKind, Source, Stored, StoredEntry, StoredSession,
+    StreamHead, StreamItem, WallClock, is_fully_stored, walk_numbers,
+};
 
 /// The bit that sets the producer IDs of imports apart from those of partitions.
 const IMPORTED: u64 = 1 << 63;
@@ -28,29 +26,46 @@ pub enum ImportPhase {
 }
 
 /// Takes an item, with its partition in the source if it has one.
-pub type VisitItem<'a> = dyn FnMut(Option<u16>, ImportItem) -> io::Result<()> + 'a;
+pub type VisitItem<'a, E> = dyn FnMut(Option<u16>, ImportItem) -> Result<(), E> + 'a;
 
-struct Walk<'a, 'v> {
-    source: &'a ImportSource,
-    visit: &'a mut VisitItem<'v>,
+/// Reads the records that were set aside for import.
+#[derive(Debug)]
+pub struct ImportReader<'a, S> {
+    /// The records.
+    pub source: &'a S,
+    /// What producer IDs are derived from. All copies of one map have the same name.
+    pub name: &'a [u8],
+    /// By partition: the epoch and index of its last readable log entry.
+    pub logs: &'a BTreeMap<u16, (u64, u64)>,
+    /// Whether any record may be missing.
+    pub is_incomplete: bool,
+}
+
+struct Walk<'a, 'v, S: Source> {
+    reader: &'a ImportReader<'a, S>,
+    visit: &'a mut VisitItem<'v, S::Error>,
     seed: Seed,
     items: u64,
     damaged: u64,
 }
 
-impl ImportSource {
+impl<S: Source> ImportReader<'_, S> {
     /// Visits the items of a phase, whose times are on the default [`WallClock`]. Returns the number of damaged records.
     ///
     /// # Errors
     ///
     /// If the source can't be read, or `visit` fails.
-    pub fn items(&self, phase: ImportPhase, visit: &mut VisitItem<'_>) -> io::Result<u64> {
+    pub fn items(
+        &self,
+        phase: ImportPhase,
+        visit: &mut VisitItem<'_, S::Error>,
+    ) -> Result<u64, S::Error> {
         if !self.is_incomplete {
             return self.walk_items(phase, visit);
         }
         // A leader drops whatever is not above its producer's highest number. So a sequence with a gap must not share its
         // producer with a complete copy: each gets one that is derived from all its numbers.
-        let mut producers = BTreeMap::new();
+        let mut producers = BTreeMap::<u64, u64>::new();
         let is_message = |item: &ImportItem| !matches!(item.record, ImportRecord::Session(_));
         self.walk_items(phase, &mut |_, item| {
             if is_message(&item) {
@@ -60,22 +75,21 @@ impl ImportSource {
             Ok(())
         })?;
         self.walk_items(phase, &mut |partition, mut item| {
-            if is_message(&item) {
-                item.producer = producers[&item.producer];
+            if let Some(producer) = producers.get(&item.producer).filter(|_| is_message(&item)) {
+                item.producer = *producer;
             }
             visit(partition, item)
         })
     }
 
-    fn walk_items(&self, phase: ImportPhase, visit: &mut VisitItem<'_>) -> io::Result<u64> {
-        let name = self
-            .folder
-            .file_name()
-            .unwrap_or_default()
-            .as_encoded_bytes();
-        let seed = Seed(Seed(phase as u64).hash(self.map().unwrap_or(name)));
+    fn walk_items(
+        &self,
+        phase: ImportPhase,
+        visit: &mut VisitItem<'_, S::Error>,
+    ) -> Result<u64, S::Error> {
+        let seed = Seed(Seed(phase as u64).hash(self.name));
         let mut walk = Walk {
-            source: self,
+            reader: self,
             visit,
             seed,
             items: 0,
@@ -111,9 +125,9 @@ impl ImportSource {
     }
 }
 
-impl Walk<'_, '_> {
-    fn read(&self, read: &Read) -> io::Result<Answer> {
-        Reader::new(self.source, WallClock::default()).answer(read)
+impl<S: Source> Walk<'_, '_, S> {
+    fn read(&self, read: &Read) -> Result<Answer, S::Error> {
+        Reader::new(self.reader.source, WallClock::default()).answer(read)
     }
 
     /// Emits a record with its deduplication key. In a partition, `owner` and `name` determine the producer ID,
@@ -123,7 +137,7 @@ impl Walk<'_, '_> {
         (owner, name): (Number, &[u8]),
         sequence: u64,
         record: ImportRecord,
-    ) -> io::Result<()> {
+    ) -> Result<(), S::Error> {
         self.items += 1;
         let (hash, sequence) = match owner.partition() {
             Some(_) => (
@@ -143,7 +157,7 @@ impl Walk<'_, '_> {
         )
     }
 
-    fn session(&mut self, mut stored: StoredSession) -> io::Result<()> {
+    fn session(&mut self, mut stored: StoredSession) -> Result<(), S::Error> {
         if let SessionKind::Client(session) = &mut stored.kind {
             // Only the owner and who has set the expiry interval carry over, not the epoch of an old cluster or the mark of a copy.
             let source = Some(session.expiry_source()).filter(|it| *it != ExpirySource::Import);
@@ -166,10 +180,10 @@ impl Walk<'_, '_> {
             received.extend(
                 exchanges
                     .filter(|it| is_fully_stored(it))
-                    .filter_map(|it| it[0].key.packet_id),
+                    .filter_map(|it| it.first()?.key.packet_id),
             );
         }
-        let is_incomplete = self.source.is_incomplete;
+        let is_incomplete = self.reader.is_incomplete;
         let supplement = is_incomplete.then(|| stored.clone());
         let imported = ImportedSession {
             session: stored,
@@ -177,9 +191,8 @@ impl Walk<'_, '_> {
             received,
         };
         // A copy with a longer log may have further subscriptions, and an incomplete one must hide no other.
-        let index = session
-            .partition()
-            .map_or(0, |it| self.source.last_entry(it).1);
+        let last = session.partition().and_then(|it| self.reader.logs.get(&it));
+        let index = last.map_or(0, |it| it.1);
         self.emit(
             (session, &[]),
             if is_incomplete { 1 } else { index + 1 },
@@ -194,7 +207,7 @@ impl Walk<'_, '_> {
 
     /// Adds the subscriptions of an incomplete copy to those of any other, under a producer ID that is derived from them.
     /// The session is emitted twice, because a leader only joins the subscriptions of a producer's later records.
-    fn supplement(&mut self, mut stored: StoredSession, index: u64) -> io::Result<()> {
+    fn supplement(&mut self, mut stored: StoredSession, index: u64) -> Result<(), S::Error> {
         let mut name = index.to_be_bytes().to_vec();
         for one in &stored.subscriptions {
             name.extend_from_slice(one.filter.as_bytes());
@@ -214,7 +227,7 @@ impl Walk<'_, '_> {
 
     /// Emits the queue of an internal or partly written session: all messages of a spool, and otherwise only
     /// those for shared subscriptions, because the rest have a copy elsewhere.
-    fn internal_queue(&mut self, stored: &StoredSession) -> io::Result<()> {
+    fn internal_queue(&mut self, stored: &StoredSession) -> Result<(), S::Error> {
         self.queue(stored.number, |entry| {
             if stored.kind == SessionKind::Spool {
                 return Some(ImportRecord::Spooled(entry.message));
@@ -230,7 +243,7 @@ impl Walk<'_, '_> {
         &mut self,
         session: Number,
         mut convert: impl FnMut(StoredEntry) -> Option<ImportRecord>,
-    ) -> io::Result<()> {
+    ) -> Result<(), S::Error> {
         let mut after = None;
         while let Answer::Queue(page) = self.read(&Read::Queue { session, after })? {
             for entry in page.entries {
@@ -248,8 +261,8 @@ impl Walk<'_, '_> {
         Ok(())
     }
 
-    fn stream(&mut self, mut stored: StoredSession, head: StreamHead) -> io::Result<()> {
-        let (source, number, client) = (self.source, stored.number, stored.client.clone());
+    fn stream(&mut self, mut stored: StoredSession, head: StreamHead) -> Result<(), S::Error> {
+        let (source, number, client) = (self.reader.source, stored.number, stored.client.clone());
         let next = if head.messages == 0 {
             head.next
         } else {
@@ -269,7 +282,7 @@ impl Walk<'_, '_> {
             received: Vec::new(),
         };
         self.emit((number, &[]), 1, ImportRecord::Session(Box::new(imported)))?;
-        scan(
+        walk_numbers(
             source,
             Family::Streams,
             (number.0, number.0 + 1),
@@ -289,10 +302,10 @@ impl Walk<'_, '_> {
         )
     }
 
-    fn messages(&mut self) -> io::Result<()> {
-        let source = self.source;
+    fn messages(&mut self) -> Result<(), S::Error> {
+        let source = self.reader.source;
         for family in [Family::Outbox, Family::Delayed, Family::PartitionBuffers] {
-            scan(source, family, (0, u64::MAX), &mut |key, value| {
+            walk_numbers(source, family, (0, u64::MAX), &mut |key, value| {
                 let (number, name, record) = match Stored::decode(family, key, value) {
                     Ok(Stored::Delayed(key, body)) => {
                         let message = body.message(WallClock::default()).to_message();
