@@ -37,8 +37,8 @@ mod world;
 pub use balance::{BalanceDefect, run_balance};
 pub use defect::Defect;
 pub use replicated::{
-    ReplicatedDefect, ReplicatedRun, ReplicatedStats, find_violation, run_permanent_fault,
-    run_replicated, run_zone_loss,
+    ReplicatedDefect, ReplicatedRun, ReplicatedStats, find_violation, run_last_copies,
+    run_permanent_fault, run_replicated, run_zone_loss,
 };
 pub use run::{Failure, run};
 pub use stats::Stats;

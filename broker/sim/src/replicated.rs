@@ -8,6 +8,7 @@
 //! them replicants; the others have three to five core nodes.
 //!
 //! [`run_permanent_fault`] has one fault that does not heal instead, beside random moves and delays.
+//! [`run_last_copies`] damages every copy, so that the partitions return only through the import. It has clients of its own.
 //!
 //! A *stored* client or subscription has a persistent session; a *clean* one does not. A *probe* is a message that is
 //! published after the faults, to check that service has returned.
@@ -29,6 +30,7 @@
 //! | `queue` | An acknowledged message is settled by a worker or becomes a dead letter, after those with its key. |
 //! | `retention` | The stored counts of a stream are exact and within its limits, and the queue drains. |
 //! | `session` | A session is present unless it was discarded or can have expired. |
+//! | `returned` | When a damaged store is kept beside intact peers, no delivered message and no ended session returns. |
 //! | `copies` | At PUBACK or PUBREC the message is in the synced log or snapshot of two disks. |
 //! | `replicas` | Applied entries never differ or change, and in-sync replicas are never wiped and become equal. |
 //! | `store` | Each store passes its consistency check. |
@@ -49,11 +51,14 @@ mod client;
 mod commands;
 mod consensus;
 mod context;
+mod damage;
 mod defect;
 mod devices;
 mod effect;
 mod faults;
+mod importer;
 mod inbound;
+mod last_copies;
 mod latency;
 mod logs;
 mod machine;
@@ -69,8 +74,9 @@ mod world;
 use self::context::Context;
 pub use self::context::ReplicatedStats;
 pub use self::defect::ReplicatedDefect;
+use self::last_copies::LastCopies;
 use self::world::World;
-use crate::violation::{Violation, catch_panic};
+use crate::violation::{Checked, Violation, catch_panic};
 
 /// The result of one seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,11 +96,14 @@ pub fn find_violation(seed: u64, defect: ReplicatedDefect) -> Option<Violation> 
     if defect.needs_permanent_fault() {
         context.choose_permanent_fault(seed);
     }
+    if defect.needs_import() {
+        context.choose_last_copies();
+    }
     if !defect.affects(&context) {
         return None;
     }
     context.defect = Some(defect);
-    catch_panic(|| World::new(context).run()).err()
+    catch_panic(|| simulate(&mut World::new(context))).err()
 }
 
 /// Runs one seed.
@@ -119,9 +128,25 @@ pub fn run_zone_loss(seed: u64, with_trace: bool) -> ReplicatedRun {
     run(context)
 }
 
+/// Runs one seed in which all copies of all partitions are damaged in different ranges, and later one copy beside intact ones.
+#[must_use]
+pub fn run_last_copies(seed: u64, with_trace: bool) -> ReplicatedRun {
+    let mut context = Context::new(seed, with_trace);
+    context.choose_last_copies();
+    run(context)
+}
+
+fn simulate(world: &mut World) -> Checked {
+    if world.context.damages_last_copies {
+        LastCopies::new(world).run()
+    } else {
+        world.run()
+    }
+}
+
 fn run(context: Context) -> ReplicatedRun {
     let mut world = World::new(context);
-    let violation = catch_panic(|| world.run()).err();
+    let violation = catch_panic(|| simulate(&mut world)).err();
     ReplicatedRun {
         violation,
         stats: world.context.stats,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_sim::{run_permanent_fault, run_replicated, run_zone_loss};
+use broker_sim::{run_last_copies, run_permanent_fault, run_replicated, run_zone_loss};
 
 use crate::seeds::{default_seeds, selected};
 
@@ -42,6 +42,9 @@ fn part(part: u64) {
             ("roamed", run.stats.roamed),
             ("disk losses", run.stats.disk_losses),
             ("damaged stores", run.stats.damaged_stores),
+            ("kept stores", run.stats.kept_stores),
+            ("lost records", run.stats.lost_records),
+            ("skipped import items", run.stats.skipped_items),
             ("void publishes", run.stats.void_publishes),
             ("forgotten", run.stats.forgotten),
             ("proxied", run.stats.proxied),
@@ -105,6 +108,24 @@ fn sessions_survive_the_loss_of_a_zone_in_part_0() {
     }
     assert!(failed.is_empty(), "{}", failed.join("\n"));
     assert!(suspensions > 0 || count < COVERING_SEEDS / 16);
+}
+
+/// By default this runs an eighth of the seeds, and at least two.
+#[test]
+fn damaged_copies_complete_each_other_in_part_0() {
+    let seeds = selected().unwrap_or_else(|| 0..(default_seeds().end / 8).max(2));
+    let (with_trace, mut failed) = (seeds.end - seeds.start == 1, Vec::new());
+    for seed in seeds {
+        let run = run_last_copies(seed, with_trace);
+        print!("{}", run.trace);
+        let stats = run.stats;
+        if let Some(violation) = run.violation {
+            failed.push(format!("SIM_SEED={seed}: {violation}"));
+        } else if stats.lost_records == 0 || stats.imported_items == 0 || stats.skipped_items == 0 {
+            failed.push(format!("SIM_SEED={seed} misses the import: {stats:?}"));
+        }
+    }
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
 /// By default this runs an eighth of the seeds, and at least one for each fault.

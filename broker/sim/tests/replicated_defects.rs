@@ -38,6 +38,8 @@ defects! {
     a_lost_delayed_message_is_detected: DelayedLost by "delayed" "misses",
     a_false_will_is_detected: DisconnectLost by "wills" "withdrawn",
     a_lost_message_of_a_group_is_detected: GroupEntriesLost by "shared" "no member got",
+    a_publish_before_the_sessions_are_back_is_detected: ImportsNotAwaited by "acknowledged" "misses",
+    an_import_beside_intact_peers_is_detected: IntactPartitionsImported by "returned" "again",
     a_pause_between_clean_sessions_is_detected: LinksBlocked by "latency" "is late",
     a_repeated_qos2_message_is_detected: ProducersLost by "exactly_once" "twice: Qos2",
     a_lost_message_of_a_queue_is_detected: QueueBacklogLost by "queue" "neither settled",

@@ -12,6 +12,7 @@ use wire_message::Instant;
 use super::context::{
     AFTERMATH, Context, FAILOVER_TIMEOUT, PARTITIONS, REPLICAS, VOTERS_MAX, label, machine_index,
 };
+use super::defect::ReplicatedDefect;
 use super::moves::{random_move, random_suspension};
 use super::network::{Network, Process};
 use crate::violation::{Checked, Violation, ensure};
@@ -27,6 +28,8 @@ pub(super) struct Consensus {
     pub(super) damaged: Vec<Member>,
     cores: usize,
     leader: Option<(Process, Controller)>,
+    /// The nodes that have told this leader of sessions to import.
+    importers: BTreeSet<NodeId>,
     balancer: Balancer,
     /// The chance of a random move per heartbeat interval, during faults.
     moves_per_mille: u32,
@@ -66,6 +69,7 @@ impl Consensus {
             damaged: Vec::new(),
             cores: context.cores,
             leader: None,
+            importers: BTreeSet::new(),
             balancer: Balancer::new(FAILOVER_TIMEOUT),
             moves_per_mille: context.rng.pick(&[0, 60, 250]),
             suspended_until: Instant::ZERO,
@@ -127,6 +131,14 @@ impl Consensus {
         }
     }
 
+    pub(super) fn report_imports(&mut self, node: NodeId, is_pending: bool) {
+        if is_pending {
+            self.importers.insert(node);
+        } else {
+            self.importers.remove(&node);
+        }
+    }
+
     /// Returns why the node is excluded, once the map says so.
     pub(super) fn heartbeat(
         &mut self,
@@ -164,6 +176,7 @@ impl Consensus {
         if !self.can_commit(network, now) && !voters.is_empty() {
             let candidate = context.rng.pick(&voters);
             self.leader = None;
+            self.importers.clear();
             self.balancer = Balancer::new(FAILOVER_TIMEOUT);
             if self.has_majority(candidate, network, now) {
                 context.log(format_args!(
@@ -211,6 +224,9 @@ impl Consensus {
             if !self.can_commit(network, now) || map.apply(command).is_err() {
                 continue;
             }
+            if !context.injects(ReplicatedDefect::ImportsNotAwaited) {
+                map.await_lost_sessions(self.map().version(), &self.importers);
+            }
             log_map(&map, Some(self.map().as_ref()), context);
             check_failures(&map, self.map(), context)?;
             for leader in map.partitions().filter_map(|(_, it)| it.leader) {
@@ -254,6 +270,13 @@ fn log_map(map: &PartitionMap, previous: Option<&PartitionMap>, context: &mut Co
         context.log(format_args!(
             "map v{version} new epoch, live {live:?}, suspended {suspended:?}"
         ));
+    }
+    if previous.is_some_and(|it| !it.importing().eq(map.importing())) {
+        let awaited: Vec<_> = map.importing().map(label).collect();
+        context.log(format_args!("map v{version} awaits imports of {awaited:?}"));
+    }
+    if map.last_loss() == map.version() {
+        context.log(format_args!("map v{version} has lost entries"));
     }
     for (id, partition) in map.partitions() {
         if previous.and_then(|it| it.partition(id)) != Some(partition) {

@@ -68,6 +68,16 @@ pub struct ReplicatedStats {
     pub disk_losses: u64,
     /// Stores that were damaged, and refilled under the same node ID.
     pub damaged_stores: u64,
+    /// Those whose partitions were set aside for import.
+    pub kept_stores: u64,
+    /// Records that damage has destroyed.
+    pub lost_records: u64,
+    /// Items that an import has read for a partition that had lost entries.
+    pub imported_items: u64,
+    /// Items that an import has skipped, because their partition was intact.
+    pub skipped_items: u64,
+    /// Requests to import a chunk, with repetitions.
+    pub import_requests: u64,
     /// Commands that were unacknowledged when their node was marked as failed.
     pub void_publishes: u64,
     /// Nodes that gossip forgot.
@@ -123,6 +133,8 @@ pub struct ReplicatedStats {
 pub(super) struct Context {
     pub(super) now: Instant,
     pub(super) rng: Rng,
+    /// Decides what damage destroys and how it is repaired, so that this shifts no other choice.
+    pub(super) damage_rng: Rng,
     pub(super) trace: Trace,
     pub(super) stats: ReplicatedStats,
     pub(super) defect: Option<ReplicatedDefect>,
@@ -149,6 +161,7 @@ pub(super) struct Context {
     pub(super) has_rule: bool,
     pub(super) has_streams: bool,
     pub(super) loses_zones: bool,
+    pub(super) damages_last_copies: bool,
     /// Whether the delay between clean sessions is measured.
     pub(super) has_clean_traffic: bool,
     /// The silence after which gossip reports a node as down. After twice that, it forgets the node.
@@ -182,6 +195,7 @@ impl Context {
         Self {
             now: Instant::from_secs(1_000),
             rng,
+            damage_rng: Rng::new(!seed),
             trace: Trace::new(with_trace),
             stats: ReplicatedStats::default(),
             defect: None,
@@ -202,6 +216,7 @@ impl Context {
             has_backlog: variant == 0,
             has_rule: seed % 5 < 2,
             loses_zones: false,
+            damages_last_copies: false,
             has_streams: seed % 7 < 2,
             has_clean_traffic: is_large || variant % 2 == 1,
             gossip_timeout,
@@ -211,6 +226,13 @@ impl Context {
     pub(super) const fn choose_zone_loss(&mut self) {
         (self.machines, self.cores) = (VOTERS_MAX + 1, VOTERS_MAX + 1);
         self.loses_zones = true;
+    }
+
+    pub(super) fn choose_last_copies(&mut self) {
+        let machines = self.rng.pick(&[3, 3, 4, 5]);
+        (self.machines, self.cores) = (machines, machines);
+        (self.has_rule, self.has_streams) = (false, false);
+        self.damages_last_copies = true;
     }
 
     pub(super) fn choose_permanent_fault(&mut self, seed: u64) {

@@ -27,6 +27,10 @@ pub enum ReplicatedDefect {
     DisconnectLost,
     /// Reads of a session's queue skip the messages of shared subscriptions.
     GroupEntriesLost,
+    /// The partitions stay open while their sessions are imported.
+    ImportsNotAwaited,
+    /// An import does not skip the partitions that have lost nothing.
+    IntactPartitionsImported,
     /// No link is written to while any node is down.
     LinksBlocked,
     /// A new leader does not load the sequence numbers of producers.
@@ -63,13 +67,15 @@ pub enum ReplicatedDefect {
 
 impl ReplicatedDefect {
     /// Every defect.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 24] = [
         Self::BufferEntriesLost,
         Self::DamageUnreported,
         Self::DelayedEarly,
         Self::DelayedLost,
         Self::DisconnectLost,
         Self::GroupEntriesLost,
+        Self::ImportsNotAwaited,
+        Self::IntactPartitionsImported,
         Self::LinksBlocked,
         Self::ProducersLost,
         Self::QueueBacklogLost,
@@ -95,6 +101,13 @@ impl ReplicatedDefect {
         )
     }
 
+    pub(super) const fn needs_import(self) -> bool {
+        matches!(
+            self,
+            Self::ImportsNotAwaited | Self::IntactPartitionsImported
+        )
+    }
+
     /// Whether a run has the workload that the defect harms.
     pub(super) fn affects(self, context: &Context) -> bool {
         match self {
@@ -114,6 +127,8 @@ impl ReplicatedDefect {
             | Self::DelayedEarly
             | Self::DelayedLost
             | Self::GroupEntriesLost
+            | Self::ImportsNotAwaited
+            | Self::IntactPartitionsImported
             | Self::RetainedCopyLost
             | Self::RetainedQueryLost
             | Self::SessionEntriesLost

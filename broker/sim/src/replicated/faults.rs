@@ -50,7 +50,7 @@ enum Fault {
     /// A node loses only its consensus traffic.
     ConsensusCut,
     Crash,
-    /// A node finds its store damaged, and restarts without any record.
+    /// A store loses a range of keys. Its node deletes it, or keeps it as it does when its peers do not reply.
     Damage,
     DiskLoss,
     Isolation,
@@ -257,7 +257,10 @@ impl World {
             (Fault::BrokenPair, _) => self.network.cut(target, other, until),
             (Fault::ConsensusCut, _) => self.consensus.cut_until[target] = until,
             (Fault::Crash | Fault::QuickRestart, _) => self.crash(target, until),
-            (Fault::Damage, _) => self.damage(target, until),
+            (Fault::Damage, _) => {
+                let keeps = self.context.damage_rng.chance(500);
+                self.damage(target, until, keeps);
+            }
             (Fault::DiskLoss, _) => self.lose_disk(target, until),
             (Fault::Isolation, _) => self.split(&[target], until),
             (Fault::Split, _) => self.split(&pair, until),
@@ -319,20 +322,6 @@ impl World {
         if context.rng.chance(300) {
             host.process.shards = context.rng.pick(&[1, 2, 3]);
         }
-    }
-
-    fn damage(&mut self, target: usize, restart_at: Instant) {
-        self.crash(target, restart_at);
-        let (host, stats) = (&mut self.hosts[target], &mut self.context.stats);
-        let member = host.process.member;
-        host.persisted.damage();
-        self.consensus.damaged.push(member);
-        self.may_lose_disk = false;
-        stats.damaged_stores += 1;
-        // What the disk has synced so far still counts as a copy at the time.
-        let former = NodeId(u128::from(stats.damaged_stores).to_be_bytes());
-        self.oracle.logs.rename(member.node, former);
-        self.oracle.retained.rename(member.node, former);
     }
 
     fn lose_disk(&mut self, target: usize, restart_at: Instant) {

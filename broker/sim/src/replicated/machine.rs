@@ -4,7 +4,10 @@ use core::net::SocketAddr;
 use core::ops::{Deref, DerefMut};
 
 use cluster_link::Peer;
-use shard_engine::{BufferEvent, ControlOutput, Input, Output, RingMessage, RuleReport, Settings};
+use shard_engine::{
+    AdminReply, BufferEvent, ControlOutput, ControlRequestId, Input, Output, RingMessage,
+    RuleReport, Settings,
+};
 use shard_replication::ReplicationSettings;
 pub(crate) use shard_testkit::{ConnectionId, Start};
 use shard_testkit::{Hook, Node, Transit, shard_id};
@@ -29,6 +32,8 @@ pub(crate) struct Machine {
 pub(crate) struct Tap {
     pub(crate) defect: Option<ReplicatedDefect>,
     pub(crate) buffer_events: Vec<BufferEvent>,
+    /// Whether each imported chunk was committed.
+    pub(crate) replies: Vec<(ControlRequestId, bool)>,
     /// Whether the store has had a request since it was last idle.
     has_request: bool,
     /// Submitted operations that are not synced yet.
@@ -41,6 +46,10 @@ impl Hook for Tap {
             output = defect.corrupt_output(output)?;
         }
         if let Output::Control(report) = output {
+            if let ControlOutput::Reply { id, reply } = &*report {
+                self.replies
+                    .push((*id, matches!(reply, AdminReply::Done(true))));
+            }
             if let ControlOutput::Rule(RuleReport::Buffers(event)) = *report {
                 self.buffer_events.push(event);
             }

@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use shard_engine::{Engine, OutboundLink, Settings};
 use shard_replication::{
-    Endpoint, Health, NodeGeneration, PartitionId, PartitionMap, ReplicationSettings, Stalls,
-    Version,
+    Command, Endpoint, Health, NodeGeneration, PartitionId, PartitionMap, ReplicationSettings,
+    Stalls, Version,
 };
-use store_memory::Disk;
+use store_memory::{Disk, Image};
 use store_model::WallClock;
 use wire_message::{Instant, ShardId};
 
@@ -21,6 +21,7 @@ use super::action::{self, Action};
 use super::consensus::Consensus;
 use super::context::{CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, label};
 use super::defect::ReplicatedDefect;
+use super::importer::{Importer, SetAside};
 use super::network::{Arrival, Network, Process, Socket};
 use crate::plan::IDLE_PER_MILLE;
 use crate::replicated::inbound::InboundLink;
@@ -35,12 +36,19 @@ pub(super) struct Persisted {
     peers: Vec<Process>,
     map: Option<Arc<PartitionMap>>,
     has_lost_data: bool,
+    sources: Vec<SetAside>,
 }
 
 impl Persisted {
-    /// What the rebuild of a damaged store leaves in the worst case.
-    pub(super) fn damage(&mut self) {
-        (self.disk, self.map, self.has_lost_data) = (Disk::default(), None, true);
+    pub(super) fn image(&self) -> Image {
+        self.disk.recovered()
+    }
+
+    /// Replaces a damaged store with what is `kept` of it, whose partitions are set aside, or with an empty one.
+    pub(super) fn repair(&mut self, mut kept: Option<Image>) {
+        self.sources.extend(kept.as_mut().map(SetAside::take_from));
+        self.disk = Disk::holding(kept.unwrap_or_default());
+        (self.map, self.has_lost_data) = (None, true);
     }
 }
 
@@ -65,6 +73,7 @@ pub(super) struct Node {
     pub(super) machine: Machine,
     /// The simulated rule action that drains this node's share of the buffer.
     pub(super) action: Action,
+    pub(super) importer: Importer,
     pub(super) shards: Vec<Shard>,
     pub(super) paused_until: Instant,
     /// The start of a pause that the shards have not noticed yet.
@@ -83,7 +92,7 @@ pub(super) struct Node {
     pub(super) excluded_until: Instant,
     /// Indexed by peer number.
     peers: Vec<KnownPeer>,
-    map: Option<Arc<PartitionMap>>,
+    pub(super) map: Option<Arc<PartitionMap>>,
     /// When it learns the latest map.
     map_due: Option<Instant>,
 }
@@ -137,6 +146,7 @@ impl Node {
             map: None,
             map_due: None,
             action: Action::default(),
+            importer: Importer::new(persisted.sources),
         };
         node.machine.hook.defect = context
             .defect
@@ -159,6 +169,7 @@ impl Node {
             peers,
             has_lost_data: self.has_lost_data && self.map.is_none(),
             map: self.map,
+            sources: self.importer.sources,
         }
     }
 
@@ -219,6 +230,13 @@ impl Node {
                     label(member.node),
                     health.stalls
                 ));
+            }
+            consensus.report_imports(member.node, self.importer.is_pending());
+            if let Some(map) = &self.map
+                && map.importing().any(|it| it == member.node)
+                && self.importer.has_imported(map)
+            {
+                consensus.propose(Command::Imported(member.node), context);
             }
             let reason = consensus.heartbeat(member, self.has_lost_data, unreachable, health, now);
             if let Some(reason) = reason.filter(|_| now >= self.excluded_until) {

@@ -268,17 +268,7 @@ impl World {
 
     fn advance(&mut self, milliseconds: u64) -> Checked {
         for _ in 0..milliseconds {
-            self.context.now = self.context.now + Duration::from_millis(1);
-            self.start_nodes()?;
-            self.deliver();
-            if self.context.now.as_millis().is_multiple_of(HEARTBEAT_MS) {
-                self.consensus.tick(&self.network, &mut self.context);
-                self.may_lose_disk |= self.consensus.is_fully_replicated();
-            }
-            if let Some(leader) = self.consensus.commit(&self.network, &mut self.context)? {
-                self.schedule.observe(Trigger::Appointment, leader);
-            }
-            self.run_nodes()?;
+            self.step_cluster()?;
             self.run_clients()?;
             self.streams.step(&mut self.nodes, &mut self.context)?;
             self.devices.step(
@@ -303,6 +293,23 @@ impl World {
                 client.flush(&mut self.nodes, self.context.now);
             }
         }
+        Ok(())
+    }
+
+    /// Advances everything but the clients and the faults by a millisecond.
+    pub(super) fn step_cluster(&mut self) -> Checked {
+        self.context.now = self.context.now + Duration::from_millis(1);
+        self.start_nodes()?;
+        self.deliver();
+        if self.context.now.as_millis().is_multiple_of(HEARTBEAT_MS) {
+            self.consensus.tick(&self.network, &mut self.context);
+            self.may_lose_disk |= self.consensus.is_fully_replicated();
+        }
+        if let Some(leader) = self.consensus.commit(&self.network, &mut self.context)? {
+            self.schedule.observe(Trigger::Appointment, leader);
+        }
+        self.run_nodes()?;
+        self.run_imports();
         Ok(())
     }
 
@@ -405,7 +412,8 @@ impl World {
         Ok(())
     }
 
-    fn check_recovered(&self) -> Checked {
+    /// Checks that all nodes are connected and live, that all imports have ended, and that all replicas are in sync.
+    pub(super) fn check_rejoined(&self) -> Checked {
         let version = self.consensus.map().version();
         for node in self.nodes.iter().flatten() {
             let is_connected = self
@@ -417,10 +425,20 @@ impl World {
                 "liveness",
                 || format!("n{} has not rejoined", label(node.process.member.node)),
             )?;
+            ensure(node.importer.sources.is_empty(), "liveness", || {
+                format!(
+                    "the import of n{} does not end",
+                    label(node.process.member.node)
+                )
+            })?;
         }
         ensure(self.consensus.is_fully_replicated(), "liveness", || {
             "a partition stays under-replicated".to_owned()
-        })?;
+        })
+    }
+
+    fn check_recovered(&self) -> Checked {
+        self.check_rejoined()?;
         self.clients.iter().try_for_each(Client::check_served)?;
         self.oracle.check_delivered()
     }
