@@ -7,8 +7,8 @@ use axum::Json;
 use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use shard_engine::{
-    AclProbe, AclRequest, AdminQuery, AdminReply, CredentialKind, Credentials, OwnedPrincipal,
-    PageRequest, Permission,
+    Access, AclProbe, AclRequest, AdminQuery, AdminReply, ClientView, CredentialKind, Credentials,
+    OwnedPrincipal, PageRequest, Permission,
 };
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{ClientId, FilterRef, TopicRef};
@@ -231,6 +231,41 @@ pub(crate) async fn check_login(
         }))
     })
     .await
+}
+
+/// Why the local ACL denies a subscription to the client of a session, if it is known to. `username` is that of an offline client.
+pub(crate) async fn subscription_denial(
+    broker: &BrokerHandle,
+    view: &ClientView,
+    username: Option<&str>,
+    (filter, qos): (&str, u8),
+) -> Result<Option<String>, Problem> {
+    let access = broker.access_chain().await;
+    if access.policy.permits_all() {
+        return Ok(None);
+    }
+    let query = AclQuery {
+        clientid: view.client.as_str().to_owned(),
+        username: username.map(str::to_owned),
+        peerhost: view.last_address.map(|it| it.to_string()),
+        listener: None,
+        action: AclAction::Subscribe,
+        topic: filter.to_owned(),
+        qos,
+        retain: false,
+    };
+    let request = query.acl_request()?;
+    let client = match connected_client(broker, &query.clientid).await? {
+        Some(client) => Some(client),
+        // Its next login may bring rules of its own.
+        None if access.chain.can_return_rules() => None,
+        None => query.into_principal(broker).await?.ok(),
+    };
+    let Some(client) = client else {
+        return Ok(None);
+    };
+    let (permission, reason) = decide(broker, Ok(client), request, Sources::Local).await?;
+    Ok(matches!(permission, Permission::Deny | Permission::Disconnect).then_some(reason))
 }
 
 /// The ACL sources that a test may query.

@@ -15,6 +15,7 @@ use super::subscriptions::parse_qos;
 use super::{find, no_client};
 use crate::request::lenient::scalar;
 use crate::request::{AuditNames, Audited, Body, PathParams, Problem};
+use crate::routes::access::tester::subscription_denial;
 
 /// A subscription to make for a client
 #[derive(Deserialize, Serialize, ToSchema)]
@@ -111,9 +112,19 @@ async fn add_subscription(
     request: SubscribeRequest,
 ) -> Result<SubscribeRequest, Problem> {
     let subscription = request.options()?;
-    let record = offline_record(broker, &find(broker, client).await?)
-        .await?
-        .map(Box::new);
+    let view = find(broker, client).await?;
+    let record = offline_record(broker, &view).await?.map(Box::new);
+    let username = record.as_ref().and_then(|it| it.username.as_deref());
+    let topic = request.topic.as_str();
+    if view.expiry_s > 0
+        && let Some(reason) =
+            subscription_denial(broker, &view, username, (topic, request.qos)).await?
+    {
+        let message = format!(
+            "`{topic}`: the ACL denies it, so a resumed session would lose its messages: {reason}"
+        );
+        return Err(Problem::bad_request(message));
+    }
     let query = || {
         AdminQuery::Subscribe(Box::new(AdminSubscription {
             client: client.into(),
@@ -152,7 +163,8 @@ async fn remove_subscription(
 declare!(subscribe: access = Administrator, scope = Connections, cluster = Owner);
 /// Subscribe on behalf of a connected or offline client
 ///
-/// The subscription bypasses the ACL until a relevant rule changes or the client reconnects. The client is not notified.
+/// For a persistent session, a filter that the ACL is known to deny is refused. Any other subscription bypasses the ACL until a
+/// relevant rule changes or the client reconnects. The client is not notified.
 #[utoipa::path(post, path = "/clients/{clientid}/subscribe", tag = "Clients", params(("clientid" = String, Path,)), request_body = SubscribeRequest, responses((status = 200, body = SubscribeRequest)))]
 pub(crate) async fn subscribe(
     broker: BrokerHandle,
