@@ -403,7 +403,7 @@ fn a_decision_is_cached_for_its_ttl() {
 }
 
 #[test]
-fn new_rules_end_subscriptions_that_are_no_longer_allowed() {
+fn new_rules_suspend_subscriptions_that_are_no_longer_allowed() {
     let mut broker = Broker::with(denying(&[]), 2);
     // More than one turn rechecks.
     let clients: Vec<_> = (0..600)
@@ -418,14 +418,14 @@ fn new_rules_end_subscriptions_that_are_no_longer_allowed() {
     change(&mut broker, &["now"]);
     let revoked = broker.count(|it| it.client_revoked);
     assert_eq!(revoked, 1200);
-    assert_eq!(broker.gauge(|it| it.subscriptions), 600);
+    assert_eq!(broker.gauge(|it| it.subscriptions), 1800);
     broker.publish(publisher, "now/no", "x", Qos::AtMostOnce);
     broker.publish(publisher, "yes", "y", Qos::AtMostOnce);
     for client in &clients {
         assert_eq!(broker.payloads(*client), ["y"]);
     }
     change(&mut broker, &[]);
-    broker.subscribe(clients[0], "now/no", Qos::AtMostOnce);
+    broker.unsubscribe(clients[0], "$share/g/now/no");
     broker.publish(publisher, "now/no", "x", Qos::AtMostOnce);
     assert_eq!(broker.payloads(clients[0]), ["x"]);
 }
@@ -510,14 +510,14 @@ fn new_rules_apply_to_a_resumed_session() {
     change(&mut broker, &["now"]);
     let client = broker.connect(&connect);
     assert!(broker.take(client)[0].contains("session_present: true"));
-    assert_eq!(broker.engines[0].gauges().subscriptions, 0);
+    assert_eq!(broker.allowed_subscriptions(), 0);
 }
 
 #[test]
-fn a_recheck_revokes_without_disconnecting() {
+fn a_recheck_suspends_without_disconnecting() {
     let mut broker = Broker::with(denying(&[]), 1);
     let client = broker.subscriber("c", "trap", Qos::AtMostOnce);
     change(&mut broker, &["x"]);
     assert!(!broker.is_closed(client));
-    assert_eq!(broker.engines[0].gauges().subscriptions, 0);
+    assert_eq!(broker.allowed_subscriptions(), 0);
 }

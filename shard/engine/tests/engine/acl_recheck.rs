@@ -85,11 +85,11 @@ fn subscribe(broker: &mut Broker, client: Client, filters: &[&str]) {
 }
 
 fn subscriptions(broker: &Broker) -> u64 {
-    broker.engines[0].gauges().subscriptions
+    broker.allowed_subscriptions()
 }
 
 #[test]
-fn only_affected_subscriptions_are_rechecked_and_revoked() {
+fn only_affected_subscriptions_are_rechecked_and_suspended() {
     let mut broker = broker();
     let clients = ["c", "d"].map(|name| broker.client(Version::V5, name));
     for client in clients {
@@ -103,6 +103,7 @@ fn only_affected_subscriptions_are_rechecked_and_revoked() {
     assert_eq!(subscriptions(&broker), 5);
     assert_eq!(broker.count(|it| it.client_revoked), 1);
     change(&mut broker, VersionedPolicy::new(3, "nobody"));
+    assert_eq!(answer_recheck(&mut broker, &[Permission::Deny]), "c: b");
     assert!(take_request(&mut broker).is_none());
 }
 
@@ -145,9 +146,30 @@ fn an_undecided_recheck_revokes_nothing_and_is_retried() {
         answer_recheck(&mut broker, &[Permission::Deny; 2]),
         "c: a b"
     );
-    broker.advance(Duration::from_mins(1));
-    assert!(take_request(&mut broker).is_none());
     assert_eq!(subscriptions(&broker), 0);
+}
+
+#[test]
+fn a_backend_is_asked_about_a_denied_subscription_until_it_allows_it() {
+    let mut broker = broker();
+    let client = broker.client(Version::V5, "c");
+    subscribe(&mut broker, client, &["a", "b"]);
+    change(&mut broker, VersionedPolicy::new(2, "c/a"));
+    for (verdict, delivered) in [
+        (Permission::Deny, 0),
+        (Permission::Undecided, 0),
+        (Permission::Deny, 0),
+        (Permission::Allow, 1),
+    ] {
+        assert_eq!(answer_recheck(&mut broker, &[verdict]), "c: a");
+        broker.publish(client, "a", "x", Qos::AtMostOnce);
+        let (connection, trigger, _) = take_request(&mut broker).expect("a pending request");
+        answer(&mut broker, (connection, trigger), &[Permission::Allow]);
+        assert_eq!(broker.messages(client).len(), delivered, "{verdict:?}");
+        broker.advance(Duration::from_secs(11));
+    }
+    assert!(take_request(&mut broker).is_none());
+    assert_eq!(broker.count(|it| it.client_revoked), 1);
 }
 
 #[test]

@@ -74,14 +74,14 @@ fn migration_to_a_banned_address_disconnects() {
 }
 
 #[test]
-fn migration_revokes_subscriptions_that_the_new_address_may_not_have() {
+fn migration_suspends_subscriptions_that_the_new_address_may_not_have() {
     let mut broker = broker(AddressPolicy);
     let client = broker.subscriber("c", "home/door", Qos::AtMostOnce);
     broker.subscribe(client, "street", Qos::AtMostOnce);
     broker.migrate(client, LOOPBACK);
     assert_eq!(broker.engines[0].gauges().subscriptions, 2);
     broker.migrate(client, REMOTE);
-    assert_eq!(broker.engines[0].gauges().subscriptions, 1);
+    assert_eq!(broker.allowed_subscriptions(), 1);
     let other = broker.client(Version::V5, "d");
     broker.publish(other, "home/door", "open", Qos::AtMostOnce);
     broker.publish(other, "street", "quiet", Qos::AtMostOnce);

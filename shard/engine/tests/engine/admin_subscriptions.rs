@@ -30,7 +30,7 @@ fn change(broker: &mut Broker, number: u64, about: &'static str) {
 }
 
 #[test]
-fn an_admin_subscription_is_revoked_only_by_a_change_that_affects_it() {
+fn an_admin_subscription_is_suspended_only_by_a_change_that_affects_it() {
     let mut broker = Broker::with(settings_with_access(VersionedPolicy::strict(1, "")), 1);
     let connect = Connect {
         clean_start: false,
@@ -39,7 +39,7 @@ fn an_admin_subscription_is_revoked_only_by_a_change_that_affects_it() {
     let client = broker.connect(&connect);
     subscribe(&mut broker, "a");
     subscribe(&mut broker, "b");
-    let left = |broker: &Broker| broker.engines[0].gauges().subscriptions;
+    let left = Broker::allowed_subscriptions;
     change(&mut broker, 2, "d");
     assert_eq!(left(&broker), 2, "it was about another client");
     change(&mut broker, 3, "c/a");
@@ -48,5 +48,6 @@ fn an_admin_subscription_is_revoked_only_by_a_change_that_affects_it() {
     broker.drop_connection(client);
     assert_eq!(left(&broker), 1);
     broker.connect(&connect);
-    assert_eq!(left(&broker), 0);
+    assert_eq!(broker.count(|it| it.client_revoked), 1 + 2);
+    assert_eq!(broker.gauge(|it| it.subscriptions), 2);
 }

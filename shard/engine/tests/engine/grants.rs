@@ -377,8 +377,10 @@ fn clients_of_a_tenant_share_the_number_of_their_subscriptions() {
     assert_eq!(subscribe(&mut broker, one, &["1", "2"]), [granted; 2]);
     assert_eq!(subscribe(&mut broker, other, &["3", "4"]), [granted, full]);
     assert_eq!(subscribe(&mut broker, one, &["1", "4"]), [granted, full]);
-    // A revocation and a disconnect each free a slot.
+    // A denied subscription keeps its slot. An UNSUBSCRIBE and a disconnect each free one.
     change(&mut broker, &["2"]);
+    assert_eq!(subscribe(&mut broker, other, &["4"]), [full]);
+    broker.unsubscribe(one, "2");
     assert_eq!(subscribe(&mut broker, other, &["4", "5"]), [granted, full]);
     broker.drop_connection(one);
     broker.settle();

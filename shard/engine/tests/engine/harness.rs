@@ -102,6 +102,11 @@ impl Broker {
         self.engines.iter().map(Engine::gauges).map(gauge).sum()
     }
 
+    /// The subscriptions that the ACL has never denied, if none of the others has ended.
+    pub(crate) fn allowed_subscriptions(&self) -> u64 {
+        self.gauge(|it| it.subscriptions) - self.count(|it| it.client_revoked)
+    }
+
     /// Gives every ring this many free slots.
     pub(crate) fn set_room(&mut self, slots: usize) {
         for shard in self.node.shards() {

@@ -19,6 +19,7 @@ use store_model::UnixMillis;
 use wire_message::Qos;
 use wire_mqtt::{Ack, Connect, Packet, ReasonCode, Version};
 
+use super::acl::{change, denying};
 use super::clients::{id, mounted_at, persistent, settings_with_access, settings_with_listener};
 use super::harness::{Broker, Client};
 
@@ -84,8 +85,8 @@ fn subscriptions(broker: &Broker) -> u64 {
 }
 
 #[test]
-fn a_queue_is_not_delivered_to_another_user() {
-    let mut broker = Broker::with(prefix_settings(Permission::Deny), 2);
+fn the_queue_of_a_denied_subscription_is_not_delivered() {
+    let mut broker = Broker::with(denying(&["x"]), 2);
     let alice = resume_as(&mut broker, "alice");
     for filter in ["alice/#", "$share/g/alice/x", "all/+"] {
         broker.subscribe(alice, filter, Qos::ExactlyOnce);
@@ -107,11 +108,12 @@ fn a_queue_is_not_delivered_to_another_user() {
             broker.publish(publisher, "all/2", "for all", Qos::AtLeastOnce);
         }
     }
-    let mallory = resume_as(&mut broker, "mallory");
+    change(&mut broker, &["alice/#", "alice/x"]);
+    let resumed = resume_as(&mut broker, "alice");
     let mut got = Vec::new();
     for _ in 0..10 {
         let mut answers = Vec::new();
-        broker.take_with(mallory, |packet| match packet {
+        broker.take_with(resumed, |packet| match packet {
             Packet::Connack(connack) => assert!(connack.session_present),
             Packet::Publish(publish) => {
                 got.push(String::from_utf8_lossy(publish.payload).into_owned());
@@ -127,19 +129,19 @@ fn a_queue_is_not_delivered_to_another_user() {
             } else {
                 Packet::Pubcomp(ack)
             };
-            broker.send(mallory, &packet);
+            broker.send(resumed, &packet);
         }
         broker.advance(Duration::from_millis(10));
     }
     assert_eq!(got, ["for all"; 5]);
     // Two in flight and 400 queued.
     assert_eq!(broker.count(|it| it.delivery_dropped_revoked), 402);
-    assert_eq!(subscriptions(&broker), 1);
+    assert_eq!(subscriptions(&broker), 3);
     broker.publish(publisher, "alice/5", "secret", Qos::AtLeastOnce);
-    broker.publish(publisher, "alice/x", "secret", Qos::AtLeastOnce);
-    assert!(broker.payloads(mallory).is_empty());
-    // The original user does not get the dropped messages back.
-    broker.drop_connection(mallory);
+    assert!(broker.payloads(resumed).is_empty());
+    // The dropped messages do not come back with the permission.
+    broker.drop_connection(resumed);
+    change(&mut broker, &["x"]);
     let alice = resume_as(&mut broker, "alice");
     assert!(broker.payloads(alice).is_empty());
 }
@@ -198,10 +200,10 @@ fn subscribe_request(filter: &str) -> AclRequest {
 
 #[test]
 fn connack_waits_for_external_reauthorization() {
-    for (verdict, subscribed, due) in [
-        (Permission::Allow, 2, vec!["1", "2"]),
-        (Permission::Deny, 1, vec!["2"]),
-        (Permission::Disconnect, 1, vec!["2"]),
+    for (verdict, due) in [
+        (Permission::Allow, vec!["1", "2"]),
+        (Permission::Deny, Vec::new()),
+        (Permission::Disconnect, Vec::new()),
     ] {
         let mut broker = Broker::with(prefix_settings(Permission::Undecided), 1);
         let alice = resume_as(&mut broker, "alice");
@@ -223,7 +225,8 @@ fn connack_waits_for_external_reauthorization() {
         );
         answer(&mut broker, connection, vec![verdict]);
         assert_eq!(broker.payloads(mallory), due, "{verdict:?}");
-        assert_eq!(subscriptions(&broker), subscribed, "{verdict:?}");
+        assert_eq!(broker.is_closed(mallory), due.is_empty(), "{verdict:?}");
+        assert_eq!(subscriptions(&broker), 2, "{verdict:?}");
         assert!(take_request(&mut broker).is_none(), "it is asked once");
     }
 }
@@ -264,8 +267,8 @@ fn a_policy_change_repeats_the_pending_request() {
     assert!(broker.take(client).is_empty());
     let (connection, ..) = take_request(&mut broker).expect("a new request");
     answer(&mut broker, connection, vec![Permission::Deny]);
-    assert!(broker.take(client)[0].contains("session_present: true"));
-    assert_eq!(subscriptions(&broker), 0);
+    assert!(broker.take(client)[0].contains("NotAuthorized"));
+    assert_eq!(subscriptions(&broker), 1);
 }
 
 #[test]
@@ -329,8 +332,9 @@ fn a_session_does_not_cross_mount_points() {
     broker.publish(other, "t", "waits", Qos::AtLeastOnce);
     let bob = resume_as(&mut broker, "bob");
     broker.publish(other, "t", "comes", Qos::AtLeastOnce);
-    assert!(broker.payloads(bob).is_empty());
-    assert_eq!(subscriptions(&broker), 0);
+    assert!(broker.payloads(bob).is_empty() && broker.is_closed(bob));
+    let alice = resume_as(&mut broker, "alice");
+    assert_eq!(broker.payloads(alice), ["sent", "waits", "comes"]);
 }
 
 #[test]

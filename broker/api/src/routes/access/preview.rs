@@ -113,7 +113,7 @@ pub(crate) struct AccessImpact {
     clients: u64,
     /// Their subscriptions, except automatic ones
     subscriptions: u64,
-    /// Subscriptions that would be revoked
+    /// Subscriptions that would be denied, and deliver nothing
     revoked_subscriptions: u64,
     /// Clients that would lose a subscription, or are among `denied_publishers`
     affected_clients: u64,

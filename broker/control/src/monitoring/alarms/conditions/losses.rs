@@ -5,10 +5,10 @@ use shard_engine::{Counters, Discard};
 use super::{Condition, Observation, State};
 use crate::shards::Snapshot;
 
-/// Revoking this many subscriptions between two checks raises an alarm.
+/// Denying this many subscriptions between two checks raises an alarm.
 const MASS_REVOCATION: u64 = 100;
 
-/// The threshold that applies if at least half of all subscriptions are revoked.
+/// The threshold that applies if at least half of all subscriptions are denied.
 const MAJORITY_REVOCATION: u64 = 10;
 
 /// The queues that the alarm names, one for each shard. More: left out.
@@ -34,7 +34,11 @@ pub(super) fn conditions(observation: &Observation<'_>) -> [Condition; 3] {
     let is_short = refused > 0 || observation.now.gauges().memory_pressure > 0;
     let short = format!("memory is near `node.max_memory`: {refused} requests were refused");
     let revoked = since(|counters| counters.client_revoked);
-    let remaining = observation.now.gauges().subscriptions;
+    let remaining = observation
+        .now
+        .gauges()
+        .subscriptions
+        .saturating_sub(revoked);
     let is_mass = revoked >= remaining.clamp(MAJORITY_REVOCATION, MASS_REVOCATION);
     let revocation = format!(
         "the ACL denies {revoked} existing subscriptions; they deliver nothing until it allows them again"

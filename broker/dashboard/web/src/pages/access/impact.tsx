@@ -70,7 +70,7 @@ function Counts({ impact, change }: { impact: Impact; change: Schemas["AccessCha
             </div>
           ))}
           <p className="muted">
-            {t("A revoked subscription does not come back until its client subscribes again.")}{" "}
+            {t("A revoked subscription stays, and delivers again once the ACL allows it.")}{" "}
             {t("Publishers are sampled for two seconds. Silent ones and offline sessions are not counted.")}
           </p>
         </>

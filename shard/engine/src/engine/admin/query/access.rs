@@ -48,7 +48,7 @@ impl QueryHandler<'_> {
         builder.page
     }
 
-    /// Adds a connected client with its subscriptions from `first` on. Returns the first subscription that did not fit.
+    /// Adds a connected client with its subscriptions from `first` on, except denied ones. Returns the first subscription that did not fit.
     fn add_access_row(
         &self,
         key: SessionKey,
@@ -79,7 +79,7 @@ impl QueryHandler<'_> {
                 continue;
             };
             let text = text_as_indexed(self.router.index().target(id), &subscription);
-            if !automatic.contains(&text) {
+            if !automatic.contains(&text) && !self.clients.filtered.is_denied(key, id) {
                 let request = AclRequest::Subscribe {
                     filter: self.clients.acl_topic(key, &text).into(),
                     qos: subscription.qos,
