@@ -114,6 +114,23 @@ def test_two_damaged_nodes_of_three_are_refilled(start, tmp_path, idle):
         assert collect(nodes[1], device, EACH) == payloads(device)
 
 
+def test_a_refill_after_a_damaged_log_reports_no_lost_writes(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle, SMALL)
+    node, intact = nodes[2], f"<{DEVICES[0]}:3>".encode()
+    store_session(nodes[0], DEVICES[0], (DEVICES[0], 1))
+    for payload in payloads(DEVICES[0]):
+        nodes[0].client("p").publish(DEVICES[0], payload, 1)
+    for each in nodes:
+        each.expect_log("damaged_store_deleted|store_damaged|under_replicated")
+    node.kill()
+    for log in node.folder.glob("data/store/records/*.log"):
+        log.write_bytes(log.read_bytes().replace(intact, b"=" + intact[1:]))
+    start_and_heal(nodes, [node])
+    assert_refilled(node)
+    assert "wal_damaged" not in node.log()
+    assert collect(node, DEVICES[0], EACH) == payloads(DEVICES[0])
+
+
 def test_the_only_two_copies_complete_each_other(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, SMALL, shards=(1, 2))
     fill_and_kill(nodes, nodes)
@@ -222,8 +239,16 @@ def test_the_last_copy_leaves_the_loss_of_a_table_to_the_operator(start, tmp_pat
         assert collect(node, device, EACH) == payloads(device)
 
 
-@pytest.mark.parametrize("files", ["*.sst", "MANIFEST-*"])
-def test_a_repair_beside_intact_peers_brings_nothing_back(start, tmp_path, idle, files):
+def repair_offline(node):
+    """Replaces the data directory with the result of `skein data repair`."""
+    done = node.cli("data", "repair", "--data-dir", "data", "--to", "repaired")
+    assert "whose number is unknown" in done.stdout and " 0 records" not in done.stdout, done
+    shutil.rmtree(node.folder / "data")
+    (node.folder / "repaired").rename(node.folder / "data")
+
+
+@pytest.mark.parametrize(("files", "is_offline"), [("*.sst", False), ("MANIFEST-*", False), ("MANIFEST-*", True)])
+def test_a_repair_beside_intact_peers_brings_nothing_back(start, tmp_path, idle, files, is_offline):
     nodes = form(start, tmp_path, idle, SMALL)
     node, (delivered, ended, *queued) = nodes[2], DEVICES
     fill_and_kill(nodes, [node])
@@ -232,8 +257,14 @@ def test_a_repair_beside_intact_peers_brings_nothing_back(start, tmp_path, idle,
     discard(connect(nodes[0], ended, clean=True))
     for file in [*node.folder.glob(f"data/store/records/{files}"), node.folder / "data/partition-map-id"]:
         zero_sector(file)
-    start_and_heal(nodes, [node])
-    assert_refilled(node)
+    if is_offline:
+        repair_offline(node)
+        start_all([node])
+        until(lambda: "import_finished" in node.log(), "the copy is merged", 60, 0.2)
+        wait_until_replicated(nodes)
+    else:
+        start_and_heal(nodes, [node])
+        assert_refilled(node)
     assert not connect(node, ended).resumed
     node.client("p").publish(delivered, "last", 1)
     assert collect(node, delivered, 1) == ["last"]

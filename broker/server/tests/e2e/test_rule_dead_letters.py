@@ -83,6 +83,24 @@ def test_a_republish_to_a_topic_that_the_broker_refuses_is_a_dead_letter(broker)
     assert "mqtt.max_topic_levels" in ok(broker, "GET", LETTERS)["data"][0]["reason"]
 
 
+@pytest.mark.parametrize("sql", [CORRECTED, "SELECT payload, jq('.', '1') AS n FROM \"t/#\""], ids=["shard", "worker"])
+def test_a_republish_that_cannot_be_delayed_or_is_reserved_is_a_dead_letter(start, sql):
+    broker = start({"node.shards": 1, "delayed.max_delayed_messages": 1})
+    watcher = watch(broker)
+    rule(broker, sql, republish("out/all", payload="all"), republish("${payload}"))
+    assert broker.cli("config", "set", "retainer.sparkplug_aware", "true").returncode == 0
+    refused = ["$delayed/99999999/a", "$sparkplug/certificates/a", "$delayed/0/out/1"]
+    for count, topic in enumerate(["$delayed/3600/a", *refused]):
+        publish(broker, topic)
+        await_metrics(broker, RULE, {"dead_letters": count, "actions.failed": count, "actions.success": count + 2})
+    assert payloads(broker) == refused
+    assert "delayed.max_delayed_messages" in ok(broker, "GET", LETTERS)["data"][2]["reason"]
+    assert broker.cli("config", "set", "delayed.max_delayed_messages", "2").returncode == 0
+    assert ok(broker, "POST", f"{LETTERS}/replay")["count"] == 3
+    assert watcher.payloads(5) == [b"all"] * 4 + [b"$delayed/0/out/1"]
+    assert payloads(broker) == refused[:2]
+
+
 def test_a_cycle_of_rules_ends_in_a_dead_letter_and_a_rule_that_matches_its_own_message_has_none(broker):
     rule(broker, CORRECTED, republish("u/1"))
     rule(broker, 'SELECT payload FROM "u/#"', republish("t/2"), name="back")

@@ -9,6 +9,7 @@ use super::barriers::subscribe;
 use super::nodes::Nodes;
 use crate::engine_stored::harness::Client;
 use crate::engine_stored::real_clients::with_will;
+use crate::engine_stored::rules::{buffer, install, republish, rule};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -151,6 +152,24 @@ fn outbox_records_and_addressed_messages_are_held_for_a_suspended_partition() {
     nodes.subscribe(4, client, "later", Qos::AtMostOnce);
     nodes.advance(2 * SECOND);
     assert_eq!(nodes.receive(4, client), ["delayed"]);
+}
+
+#[test]
+fn dead_letters_of_qos_0_for_a_suspended_partition_hold_up_no_publisher() {
+    let mut scene = Scene::new([0, 1], "a/b");
+    let neighbour = scene.neighbour();
+    let nodes = &mut scene.nodes;
+    let (sql, queue) = (r#"SELECT payload.n AS n FROM "t""#, buffer(u64::MAX));
+    let mut failing = rule("r", sql, [republish("out", "${n}", "0")]);
+    failing.dead_letters = Some(queue.clone());
+    install(&mut nodes.brokers[4], &[&failing]);
+    let (source, _) = nodes.connect_clean(4, &neighbour);
+    for _ in 0..100 {
+        nodes.brokers[4].publish(source, "t", &"x".repeat(50_000), Qos::AtMostOnce);
+        nodes.settle();
+    }
+    assert!(nodes.publish(4, source, "t", r#"{"n": 1}"#));
+    assert!((1..100).contains(&queue.level.dropped()));
 }
 
 #[test]
