@@ -6,12 +6,16 @@
 //!
 //! An acknowledgement waits for every live node, so a publisher may be closed if it awaits one while a path is unhealthy.
 //!
+//! A node that has been absent must wait for the backlogs of all others to keep the [`order`], so the bound for
+//! its subscriber's QoS 1 and 2 messages counts from the end of [`CATCH_UP`].
+//!
 //! The bound for QoS 1 and 2 has one exception. A node that cannot rely on another's filters takes every message for one that
 //! must be stored, until its next status exchange; see [`can_rely_on`]. The exchange counts as
 //! complete when the node has adopted its map, and has then acknowledged a third client's delayed message.
 //! No client can see the adoption, so the engines are asked, but they must have adopted a map soon after it and the last fault.
 
 mod client;
+mod order;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -23,7 +27,8 @@ use shard_replication::PartitionMap;
 use wire_message::{Instant, Qos};
 
 use self::client::{CleanClient, Job};
-use super::context::{AFTERMATH, Context, label};
+use self::order::Order;
+use super::context::{AFTERMATH, Context, FAILOVER_TIMEOUT, label};
 use super::network::{LATE_MS, Network, Role};
 use super::node::Node;
 use crate::violation::{Checked, ensure};
@@ -33,6 +38,9 @@ const DELAY_MAX: Duration = Duration::from_millis(LATE_MS as u64 + 100);
 
 /// The time for a new link to complete its handshake, and for a new filter to spread.
 const SETTLING: Duration = Duration::from_millis(500);
+
+/// The time after an absence in which a node notices its end, its links resume, and it gives up waiting for a backlog.
+const CATCH_UP: Duration = FAILOVER_TIMEOUT.saturating_mul(6);
 
 /// The interval of publishes and checks. No fault is shorter, unless it closes sockets.
 const TICK_MS: u64 = 20;
@@ -46,6 +54,9 @@ pub(super) struct CleanTraffic {
     /// The healthy paths, by the publisher's and the subscriber's machine.
     paths: BTreeMap<(usize, usize), Path>,
     messages: usize,
+    order: Order,
+    /// When each machine was last paused, cut off from the majority or marked as failed.
+    absent_at: BTreeMap<usize, Instant>,
     is_stopped: bool,
     /// The latest epoch, and when it began.
     epoch: Option<(Epoch, Instant)>,
@@ -97,13 +108,21 @@ impl CleanTraffic {
         let machines = self.publishers.len();
         for (to, node) in nodes.iter_mut().enumerate().take(machines) {
             self.publishers[to].poll(node.as_mut(), context)?;
+            for message in self.publishers[to].take_acknowledged() {
+                self.order.note_acknowledged(message, context.now);
+            }
+            if !self.subscribers[to].is_ready() {
+                self.order.forget(to);
+            }
             self.probers[to].poll(node.as_mut(), context)?;
             for message in self.subscribers[to].poll(node.as_mut(), context)? {
+                self.order.check_delivery(to, message)?;
                 for (_, path) in self.paths.iter_mut().filter(|(ends, _)| ends.1 == to) {
                     path.owed.remove(&message);
                 }
             }
         }
+        self.note_absences(nodes, map, context.now);
         for from in 0..machines {
             for to in 0..machines {
                 self.check_path((from, to), nodes, network, context.now)?;
@@ -133,6 +152,26 @@ impl CleanTraffic {
             }
         }
         Ok(())
+    }
+
+    /// Records the absences of the nodes that have a subscriber.
+    fn note_absences(&mut self, nodes: &[Option<Node>], map: &PartitionMap, now: Instant) {
+        for (to, node) in nodes.iter().enumerate().take(self.subscribers.len()) {
+            let Some(node) = node.as_ref().filter(|_| self.subscribers[to].is_ready()) else {
+                continue;
+            };
+            let is_linked = |other: &&Node| last_link(other, node, now).is_some();
+            let linked = || nodes.iter().flatten().filter(is_linked);
+            let is_in = |map: &PartitionMap| {
+                let cores = || map.live_nodes().filter(|it| it.weight > 0);
+                let reached =
+                    cores().filter(|core| linked().any(|it| it.process.member == core.member));
+                map.is_live(node.process.member) && 2 * reached.count() > cores().count()
+            };
+            if !node.is_reading(now) || !is_in(map) || !node.maps().flatten().all(is_in) {
+                self.absent_at.insert(to, now);
+            }
+        }
     }
 
     /// Checks that only a new epoch or an injected fault keeps a healthy node from adopting the map.
@@ -171,6 +210,7 @@ impl CleanTraffic {
         };
         self.messages += 1;
         let is_held = client.has_seen_pause && now < node.holds_input_until;
+        self.order.note_sent(message, qos, now);
         if !client.publish(node, message, qos, context) || !client.is_bounded(qos) || is_held {
             return;
         }
@@ -211,8 +251,11 @@ impl CleanTraffic {
         });
         let publisher = &self.publishers[from];
         path.owed.retain(|_, (qos, _)| publisher.is_bounded(*qos));
+        let caught_up_at = self.absent_at.get(&to).map(|at| *at + CATCH_UP);
         path.owed.iter().try_for_each(|(message, (qos, sent_at))| {
-            ensure(now.since(*sent_at) <= DELAY_MAX, "latency", || {
+            let start = caught_up_at.filter(|_| *qos != Qos::AtMostOnce);
+            let start = start.unwrap_or_default().max(*sent_at);
+            ensure(now <= start + DELAY_MAX, "latency", || {
                 let (from, to) = (from + 1, to + 1);
                 format!("l{message} with {qos:?} is late from machine {from} to {to}")
             })

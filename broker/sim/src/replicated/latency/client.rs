@@ -1,5 +1,6 @@
 //! A clean client that stays connected to one machine.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shard_engine::Engine;
@@ -45,6 +46,8 @@ pub(super) struct CleanClient {
     /// Whether a path from its node has been unhealthy since it last had all its acknowledgements.
     has_seen_cut: bool,
     pub(super) exchange: Option<Exchange>,
+    unacknowledged: BTreeMap<PacketId, usize>,
+    acknowledged: Vec<usize>,
 }
 
 /// The status exchange of the client's node in one epoch.
@@ -68,6 +71,8 @@ impl CleanClient {
             has_seen_pause: false,
             has_seen_cut: false,
             exchange: None,
+            unacknowledged: BTreeMap::new(),
+            acknowledged: Vec::new(),
         }
     }
 
@@ -114,18 +119,22 @@ impl CleanClient {
     ) -> bool {
         let (payload, mut bytes) = (message.to_be_bytes(), Vec::new());
         let publish = packet(TOPIC, qos, &payload);
-        if !self.is_ready()
-            || self
-                .protocol
-                .publish(&publish, context.now, &mut bytes)
-                .is_err()
-        {
+        if !self.is_ready() {
             return false;
         }
+        let Ok(id) = self.protocol.publish(&publish, context.now, &mut bytes) else {
+            return false;
+        };
+        self.unacknowledged.extend(id.map(|id| (id, message)));
         let name = label(node.process.member.node);
         context.log(format_args!("n{name} PUBLISH l{message} {qos:?}"));
         node.machine.send(self.socket(), &bytes, context.now);
         true
+    }
+
+    /// The messages that have been acknowledged since the last call.
+    pub(super) fn take_acknowledged(&mut self) -> Vec<usize> {
+        core::mem::take(&mut self.acknowledged)
     }
 
     /// Takes over a complete exchange, once its own messages from before are acknowledged.
@@ -236,6 +245,11 @@ impl CleanClient {
                 must_subscribe |=
                     self.job == Job::Subscribe && matches!(event, Event::Connected(_));
                 self.is_subscribed |= matches!(event, Event::Subscribed(_));
+                if let Event::Published(id, reason) = event {
+                    let message = self.unacknowledged.remove(&id);
+                    self.acknowledged
+                        .extend(message.filter(|_| !reason.is_error()));
+                }
                 if let Event::Delivered(delivery) = event {
                     let number = delivery.publish.payload.try_into();
                     messages.push(usize::from_be_bytes(number.expect("a payload is a number")));

@@ -125,7 +125,7 @@ impl Engine {
             RingMessage::Barrier(id) => self.barrier(AfterBarrier::Reply(from, id), now, out),
             RingMessage::Rpc(envelope) => self.handle_rpc(envelope.address, envelope.rpc, now, out),
             RingMessage::NodeReconnected(peer) => {
-                self.expect_backlog();
+                self.expect_backlog(now);
                 self.restart_replica_repair(peer);
             }
             RingMessage::NodeInterest(update) => self.handle_interest(*update, out),

@@ -96,6 +96,7 @@ impl Engine {
         if let Some(state) = &mut self.cluster.replicated {
             let is_holding = state.handle_pause(length, now);
             self.clients.set_holding_input(is_holding);
+            self.clients.now = now;
         }
     }
 

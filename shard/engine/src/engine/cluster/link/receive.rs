@@ -331,7 +331,7 @@ impl Engine {
     /// Continues a link on a new connection. Notifies all local shards, because the node could not
     /// answer their requests in the meantime.
     pub fn reopen_inbound_link(&mut self, key: InboundLinkKey, out: &mut Outputs) {
-        self.expect_backlog();
+        self.expect_backlog(self.clients.now);
         self.restart_replica_repair(key.peer);
         let shards = (0..=u8::MAX).map(ShardId).take(self.info.shards);
         for shard in shards.filter(|shard| *shard != self.info.shard) {

@@ -97,6 +97,12 @@ impl Absence {
         time < self.end
     }
 
+    /// Whether an absence, or a pause that may have been one, has ended so recently that the links are still resuming.
+    fn has_just_ended(&self, now: Instant) -> bool {
+        let end = self.end.max(self.resumed_at);
+        end > Instant::ZERO && now < self.recovery_end(end)
+    }
+
     pub(super) const fn is_isolated(&self) -> bool {
         self.isolated_since.is_some()
     }
@@ -171,7 +177,7 @@ impl Replicated {
     /// Whether this shard has been in service, and now knows or suspects that it was marked as failed.
     pub(super) fn is_returning(&self, now: Instant) -> bool {
         let has_routed = self.producer.view().own_stamp().is_some();
-        has_routed && (self.is_recovering(now) || !self.is_live())
+        has_routed && (self.absence.has_just_ended(now) || !self.is_live())
     }
 
     /// Whether it is in service under a map in which its node is live.

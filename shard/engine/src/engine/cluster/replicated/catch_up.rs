@@ -13,8 +13,8 @@ use crate::routing::Envelope;
 
 impl Engine {
     /// Begins or prolongs a catch-up, if a link from another node has resumed after an absence of this one.
-    pub(in crate::engine::cluster) fn expect_backlog(&mut self) {
-        let (now, state) = (self.clients.now, self.cluster.replicated.as_deref());
+    pub(in crate::engine::cluster) fn expect_backlog(&mut self, now: Instant) {
+        let state = self.cluster.replicated.as_deref();
         if let Some(state) = state.filter(|it| it.is_returning(now)) {
             let mut catch_up = self.clients.replace_catch_up(None).unwrap_or_default();
             catch_up.handle_link(state.settings.failover_timeout, now);
