@@ -328,7 +328,7 @@ impl Authenticator {
         match self {
             Self::Passwords(passwords) => passwords.example(hash),
             Self::Scram(server) => Some(server.example(hash)),
-            Self::Backend(_) | Self::Checks(_) | Self::Tokens(_) => None,
+            Self::Backend(_) | Self::Checks(_) | Self::Disabled | Self::Tokens(_) => None,
         }
     }
 }
