@@ -279,6 +279,9 @@ impl AccessChain {
                 let reason = "no rule matches, so plugins and ExHook servers are asked";
                 return (Permission::Undecided, reason.to_owned());
             }
+            None if permission == Permission::Undecided => {
+                "all ACL sources are disabled".to_owned()
+            }
             None => "no rule matches (`authorization.no_match`)".to_owned(),
         };
         (permission, reason)

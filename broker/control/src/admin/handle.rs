@@ -376,10 +376,15 @@ impl BrokerHandle {
         removed.await.map(|removed| removed.is_some())
     }
 
-    /// The built-in ACL rules; `None` if `authorization.sources` has no `type = built_in_database`.
-    pub async fn rules(&self) -> Option<Arc<RuleStore>> {
-        let is_used = self.0.access.uses_dynamic_rules().await;
-        is_used.then(|| Arc::clone(&self.0.access.dynamic.rules))
+    /// The built-in ACL rules, also if no source uses them.
+    #[must_use]
+    pub fn rules(&self) -> Arc<RuleStore> {
+        Arc::clone(&self.0.access.dynamic.rules)
+    }
+
+    /// Whether `authorization.sources` has `type = built_in_database`.
+    pub async fn has_rules_source(&self) -> bool {
+        self.0.access.uses_dynamic_rules().await
     }
 
     /// Changes the built-in ACL rules, which are in effect on return; `None` if there was nothing to change.

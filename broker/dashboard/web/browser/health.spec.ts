@@ -3,8 +3,7 @@ import { createServer } from "node:net";
 import { answer, button, expectAccessible, listen, open, test } from "./fixtures";
 
 test("a mistyped ACL rule shows in the preview, and critical alarms lead to their causes", async ({ page, broker }) => {
-  await broker.api("POST", "/authorization/sources", { type: "built_in_database", enable: false });
-  await broker.api("POST", "/authorization/sources/built_in_database/rules/all", {
+  await broker.api("POST", "/authorization/sources/built_in_database/rules/all?staged=true", {
     rules: [{ permission: "allow", action: "publish", topic: "sensor/#" }],
   });
   await broker.api("POST", "/rules", { id: "sum", sql: 'SELECT 1 div 0 AS n FROM "sensors/#"', actions: [] });

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::http::StatusCode;
 use broker_access::{ParsedRules, RuleList, RuleScope};
-use broker_control::{BrokerHandle, OnExisting, RuleStore, RulesChange, RulesError};
+use broker_control::{BrokerHandle, OnExisting, RulesChange, RulesError};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -78,6 +78,15 @@ pub(crate) struct AddQuery {
     existing: Option<Existing>,
 }
 
+/// Whether rules are stored ahead of their source
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct StageQuery {
+    /// Store the rules even if no ACL source uses the built-in database yet
+    #[serde(default)]
+    staged: bool,
+}
+
 /// What to do if a client or user already has rules
 #[derive(Clone, Copy, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
@@ -113,12 +122,13 @@ impl From<RulesError> for Problem {
     }
 }
 
-/// The store of the built-in ACL rules; 404 if no ACL source uses it.
-async fn rules(broker: &BrokerHandle) -> Result<Arc<RuleStore>, Problem> {
-    broker.rules().await.ok_or_else(|| {
-        let message = "`authorization.sources` has no entry with `type = built_in_database`, so these rules would have no effect";
-        Problem::not_found(message)
-    })
+/// Refuses new rules that no ACL source, enabled or not, would use, unless they are staged on purpose.
+async fn require_source(broker: &BrokerHandle, is_staged: bool) -> Result<(), Problem> {
+    if is_staged || broker.has_rules_source().await {
+        return Ok(());
+    }
+    let message = "`authorization.sources` has no entry with `type = built_in_database`, so these rules would have no effect";
+    Err(Problem::not_found(message))
 }
 
 /// Reads the rules of one owner.
@@ -127,7 +137,7 @@ async fn find(
     scope: RuleScope,
     name: &str,
 ) -> Result<Arc<ParsedRules>, Problem> {
-    let (rules, name) = (rules(broker).await?, name.to_owned());
+    let (rules, name) = (broker.rules(), name.to_owned());
     run_blocking(move || rules.find(scope, &name).map_err(|error| unreadable(&error))).await
 }
 
@@ -164,9 +174,8 @@ fn read(scope: RuleScope, own: OwnRules) -> Result<RuleList, Problem> {
     Ok(list)
 }
 
-/// Applies a change. Fails if no ACL source, enabled or not, uses the built-in database.
+/// Applies a change.
 async fn change(broker: &BrokerHandle, change: RulesChange) -> Result<StatusCode, Problem> {
-    rules(broker).await?;
     let changed = broker.change_rules(change).await?;
     changed.map(|_| StatusCode::NO_CONTENT).ok_or_else(no_rules)
 }
@@ -180,7 +189,7 @@ pub(crate) async fn list_rules(
     Parameters(query): Parameters<NamesQuery>,
     Parameters(filter): Parameters<OwnersFilter>,
 ) -> Result<Json<RulesPage>, Problem> {
-    let (scope, rules) = (scope(&kind)?, rules(&broker).await?);
+    let (scope, rules) = (scope(&kind)?, broker.rules());
     run_blocking(move || {
         let list = |after: Option<&str>, limit: usize| {
             let names = rules
@@ -204,11 +213,12 @@ declare!(add_rules: access = Administrator, scope = AccessControl, cluster = Loc
 /// Add ACL rules for clients or users atomically
 ///
 /// They apply immediately, also to existing subscriptions.
-#[utoipa::path(post, path = "/authorization/sources/built_in_database/rules/{kind}", tag = "Rules", params(("kind" = String, Path,), AddQuery), request_body = [OwnRules], responses((status = 204, description = "Applied")))]
+#[utoipa::path(post, path = "/authorization/sources/built_in_database/rules/{kind}", tag = "Rules", params(("kind" = String, Path,), AddQuery, StageQuery), request_body = [OwnRules], responses((status = 204, description = "Applied")))]
 pub(crate) async fn add_rules(
     broker: BrokerHandle,
     PathParams(kind): PathParams,
     Parameters(query): Parameters<AddQuery>,
+    Parameters(stage): Parameters<StageQuery>,
     PatternBody(ManyRules(lists)): PatternBody<ManyRules>,
 ) -> Result<StatusCode, Problem> {
     let scope = scope(&kind)?;
@@ -219,6 +229,7 @@ pub(crate) async fn add_rules(
     let lists = lists.into_iter().map(|own| read(scope, own));
     let lists = lists.collect::<Result<_, _>>()?;
     let on_existing = query.existing.unwrap_or(Existing::Refuse).into();
+    require_source(&broker, stage.staged).await?;
     change(&broker, RulesChange::Set(lists, on_existing)).await
 }
 
@@ -238,10 +249,11 @@ pub(crate) async fn show_rules(
 
 declare!(replace_rules: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true);
 /// Replace the ACL rules of a client or a user
-#[utoipa::path(put, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,)), request_body = OwnRules, responses((status = 204, description = "Applied")))]
+#[utoipa::path(put, path = "/authorization/sources/built_in_database/rules/{kind}/{name}", tag = "Rules", params(("kind" = String, Path,), ("name" = String, Path,), StageQuery), request_body = OwnRules, responses((status = 204, description = "Applied")))]
 pub(crate) async fn replace_rules(
     broker: BrokerHandle,
     PathParams((kind, name)): PathParams<(String, String)>,
+    Parameters(stage): Parameters<StageQuery>,
     PatternBody(own): PatternBody<OwnRules>,
 ) -> Result<StatusCode, Problem> {
     let scope = scope(&kind)?;
@@ -251,6 +263,7 @@ pub(crate) async fn replace_rules(
             "the names in the path and the body differ",
         ));
     }
+    require_source(&broker, stage.staged).await?;
     change(&broker, RulesChange::Set(vec![list], OnExisting::Replace)).await
 }
 
@@ -274,14 +287,16 @@ pub(crate) async fn show_rules_of_all(broker: BrokerHandle) -> Result<Json<OwnRu
 
 declare!(replace_rules_of_all: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true, precondition = TagOf("/authorization/sources/built_in_database/rules/all"));
 /// Set the ACL rules for all clients; by default they replace the existing ones
-#[utoipa::path(post, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", params(AddQuery), request_body = OwnRules, responses((status = 204, description = "Applied")))]
+#[utoipa::path(post, path = "/authorization/sources/built_in_database/rules/all", tag = "Rules", params(AddQuery, StageQuery), request_body = OwnRules, responses((status = 204, description = "Applied")))]
 pub(crate) async fn replace_rules_of_all(
     broker: BrokerHandle,
     Parameters(query): Parameters<AddQuery>,
+    Parameters(stage): Parameters<StageQuery>,
     PatternBody(own): PatternBody<OwnRules>,
 ) -> Result<StatusCode, Problem> {
     let lists = vec![read(RuleScope::All, own)?];
     let on_existing = query.existing.unwrap_or(Existing::Replace).into();
+    require_source(&broker, stage.staged).await?;
     change(&broker, RulesChange::Set(lists, on_existing)).await
 }
 

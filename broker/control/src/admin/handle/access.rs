@@ -30,6 +30,9 @@ impl BrokerHandle {
             DecisionReason::NoMatch if needs_rule(&client.principal(), &request.intent()) => {
                 deciding_rule(&access, client, request)
             }
+            DecisionReason::NoMatch if permission == Permission::Undecided => {
+                "all ACL sources are disabled".to_owned()
+            }
             DecisionReason::NoMatch if is_matched => "no ACL source is enabled".to_owned(),
             DecisionReason::NoMatch => "no rule matches (`authorization.no_match`)".to_owned(),
             DecisionReason::Backend(backend) => {

@@ -3,6 +3,7 @@ import { t } from "./translate";
 
 const labels = () => ({
   allow: t("Allow"),
+  auto: t("Deny if there is an ACL"),
   deny: t("Deny"),
   ignore: t("Ignore"),
   disconnect: t("Disconnect"),

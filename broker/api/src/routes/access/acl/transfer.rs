@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use utoipa::{IntoParams, ToSchema};
 
 use super::file::{FileFormat, RulesFile, read};
-use super::{Existing, ManyRules, OwnRules, rules, unreadable};
+use super::{Existing, ManyRules, OwnRules, require_source, unreadable};
 use crate::request::import_file::import_text;
 use crate::request::{ErrorCode, Parameters, Problem, Subjects, body_error, run_blocking};
 
@@ -46,6 +46,9 @@ pub(crate) struct ImportQuery {
     /// Validate and report the result without changing anything
     #[serde(default)]
     dry_run: bool,
+    /// Store the rules even if no ACL source uses the built-in database yet
+    #[serde(default)]
+    staged: bool,
     /// Character encoding of a file without a byte order mark, such as `gbk`; default: `utf-8`
     encoding: Option<String>,
 }
@@ -155,7 +158,7 @@ pub(crate) async fn export_rules(
     broker: BrokerHandle,
     Parameters(query): Parameters<ExportQuery>,
 ) -> Result<Response, Problem> {
-    let (rules, format) = (rules(&broker).await?, query.format.unwrap_or_default());
+    let (rules, format) = (broker.rules(), query.format.unwrap_or_default());
     // Full: the export waits for the client. It has its own thread, so that a slow client holds up nothing else.
     let (chunks, mut receiver) = mpsc::channel(1);
     let export = move || {
@@ -194,7 +197,8 @@ pub(crate) async fn import_rules(
     Parameters(query): Parameters<ImportQuery>,
     file: UploadedFile,
 ) -> Result<Json<ImportedRules>, Problem> {
-    let rules = rules(&broker).await?;
+    require_source(&broker, query.staged).await?;
+    let rules = broker.rules();
     let read = move || file.read(query.encoding.as_deref());
     let (lists, total, warnings) = run_blocking(|| read().map_err(Problem::bad_request)).await?;
     let on_existing = query.existing.map_or(OnExisting::Replace, OnExisting::from);

@@ -12,7 +12,7 @@ import { plain } from "../../ui/format";
 import { Banner, Card, Mono, Page, Status, Tags } from "../../ui/layout";
 import { perform } from "../../ui/overlays";
 import { PAGE_SIZE, usePaging } from "../../ui/paging";
-import { Empty, Loaded } from "../../ui/states";
+import { Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
 import { placeholderHelp } from "./backends";
 import { setEnabled } from "./Chain";
@@ -43,21 +43,23 @@ const databaseIn = (list?: Schemas["SourcesView"]) => list?.sources.find(({ type
 const readDatabase = async () => databaseIn(await send("GET", SOURCES));
 const pathOf = (kind: string, name = "") => `${RULES}/${kind}${kind === "all" ? "" : url`/${name}`}`;
 
-/** Returns the source if it existed. A new one is disabled, because without rules it would deny everything. */
-async function ensureDatabase() {
-  const database = await readDatabase();
-  if (!database) await send("POST", SOURCES, { type: "built_in_database", enable: false });
-  return database;
+/** Rules are staged, and the source is added last: an empty or disabled one would refuse everything. */
+async function enableDatabase(list?: Schemas["SourcesView"]) {
+  const [kind, database] = [sourceChain(list?.sources), databaseIn(list)];
+  if (database) return setEnabled(kind, database, true);
+  const settings = { type: "built_in_database" };
+  await kind.review({ settings }, 1);
+  await send("POST", SOURCES, settings);
 }
 
 const importRules = () =>
   openImport(t("JSON or CSV. It replaces the rules of each user or client that it names."), async (post, _, file) => {
-    const database = await ensureDatabase();
+    const database = await readDatabase();
     // Read as UTF-8, a file in UTF-16 starts with replacement characters and has NUL characters.
     const start = (await file.slice(0, 4096).text()).replaceAll("\0", "");
     const type = /^[\s\uFFFD]*[[{]/.test(start) ? "application/json" : "text/csv";
     const run = (isDryRun: boolean) =>
-      post<Schemas["ImportedRules"]>(`${DATABASE}/import_rules`, { dry_run: String(isDryRun) }, type);
+      post<Schemas["ImportedRules"]>(`${DATABASE}/import_rules`, { dry_run: String(isDryRun), staged: "true" }, type);
     const { total, added, removed, warnings = [] } = await run(true);
     if (database?.enable) warnings.push(t("The rules apply at once, also to connected clients."));
     return {
@@ -75,7 +77,7 @@ function addRule(kind: string) {
     single: true,
     fields: [...who, ...ruleFields()],
     submit: async ({ who, ...rule }) => {
-      const database = await ensureDatabase();
+      const database = await readDatabase();
       // A further rule that allows cannot cut anything off.
       if (database?.enable && rule.permission === "deny") {
         const old = await find<Owner>(pathOf(kind, who));
@@ -83,7 +85,7 @@ function addRule(kind: string) {
       }
       await send(
         "POST",
-        `${RULES}/${kind}?existing=extend`,
+        `${RULES}/${kind}?existing=extend&staged=true`,
         kind === "all" ? { rules: [rule] } : [{ [key]: who, rules: [rule] }],
       );
     },
@@ -111,8 +113,8 @@ function RuleTable({ kind }: { kind: string }) {
     const headers = ifMatch(await readUnchanged<Owner>(path, owner.rules, (current) => current.rules));
     if (rules.length === 0) return send("DELETE", path, undefined, headers);
     return kind === "all"
-      ? send("POST", `${path}?existing=replace`, { rules }, headers)
-      : send("PUT", path, { ...owner, rules }, headers);
+      ? send("POST", `${path}?existing=replace&staged=true`, { rules }, headers)
+      : send("PUT", `${path}?staged=true`, { ...owner, rules }, headers);
   };
   const conditions = (rule: Rule) =>
     Object.entries(rule)
@@ -212,19 +214,17 @@ function RulesPage({ initial }: { initial: string }) {
       actions={
         <>
           <Command label={t("Import")} icon={<Upload />} onClick={importRules} />
-          {database && (
-            <Command
-              forViewers
-              label={t("Export")}
-              icon={<Download />}
-              onClick={() => perform(() => download(`${DATABASE}/export_rules`, "rules.json"))}
-            />
-          )}
+          <Command
+            forViewers
+            label={t("Export")}
+            icon={<Download />}
+            onClick={() => perform(() => download(`${DATABASE}/export_rules`, "rules.json"))}
+          />
           <Add label={t("Add rule")} onClick={() => addRule(kind)} />
         </>
       }
     >
-      {database && !database.enable && (
+      {sources.data && !database?.enable && (
         <Banner tone="warn">
           <div className="row">
             <span className="grow">
@@ -232,7 +232,7 @@ function RulesPage({ initial }: { initial: string }) {
             </span>
             <Command
               label={t("Enable the rules")}
-              onClick={() => perform(() => setEnabled(sourceChain(sources.data?.sources), database, true), t("Saved"))}
+              onClick={() => perform(() => enableDatabase(sources.data), t("Saved"))}
             />
           </div>
         </Banner>
@@ -242,17 +242,7 @@ function RulesPage({ initial }: { initial: string }) {
         {kind !== "all" && <Filter name="search" label={t("Search")} />}
       </div>
       <Card flush>
-        <Loaded query={sources}>
-          {() =>
-            database ? (
-              <RuleTable kind={kind} />
-            ) : (
-              <Empty>
-                {t("No rules. Add those that your clients need; they take effect only when you enable them.")}
-              </Empty>
-            )
-          }
-        </Loaded>
+        <Loaded query={sources}>{() => <RuleTable kind={kind} />}</Loaded>
       </Card>
     </Page>
   );

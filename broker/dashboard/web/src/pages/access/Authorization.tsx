@@ -64,7 +64,7 @@ export function Authorization() {
       }
     >
       {!!list.data?.sources.length && !list.data.sources.some(({ enable }) => enable) && (
-        <Banner tone="warn">{t("No ACL source is enabled, so every client may use every topic.")}</Banner>
+        <Banner tone="warn">{t("All ACL sources are disabled. Clients can neither publish nor subscribe, unless the default decision is Allow.")}</Banner>
       )}
       {list.data?.sources.some(trustsClientId) && <ClientIdWarning />}
       {!!list.data?.sources.length && <Totals />}
@@ -77,7 +77,7 @@ export function Authorization() {
               backends={aclSources()}
 
               counters={{ allow: t("Allowed"), deny: t("Denied"), nomatch: t("No match") }}
-              empty={t("There is no ACL source, so every client may publish and subscribe to every topic.")}
+              empty={t("There is no ACL source, so every client may publish and subscribe to every topic, unless the default decision is Deny.")}
               link={(entry) => entry.type === "built_in_database" && <Link to="/acl">{t("Rules")}</Link>}
             />
           )}
@@ -94,7 +94,7 @@ export function Authorization() {
                 draft="page"
                 submit={(request) => save(request, settings)}
                 fields={[
-                  { name: "no_match", label: t("Default decision"), options: keywords("deny", "allow") },
+                  { name: "no_match", label: t("Default decision"), options: keywords("auto", "deny", "allow") },
                   { name: "deny_action", label: t("On denial"), options: keywords("ignore", "disconnect") },
                   { name: "cache.ttl", label: t("Cache lifetime") },
                   { name: "cache.max_size", label: t("Cache size"), kind: "number" },

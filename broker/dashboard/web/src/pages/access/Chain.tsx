@@ -45,7 +45,7 @@ export function addEntry(
       test: hasServer(identity) ? (settings) => probe(probePath, { id, settings }) : undefined,
       submit: async (settings) => {
         if (hasServer(settings) || settings.use_jwks) await approveBackend(probePath, { id, settings });
-        if (settings.enable !== false) await review({ settings }, 1);
+        await review({ settings }, Number(settings.enable !== false));
         await send("POST", path, settings);
       },
     });

@@ -119,13 +119,14 @@ function reviewer(
   entries: Entries,
   first: string,
   last: string,
+  disabled: string,
 ): ChainKind["review"] {
   const enabled = entries.filter(({ enable }) => enable).length;
   return (edit, added) => {
     const warnings = [
       edit.delete && t("Delete {name}? This cannot be undone.", { name: edit.id ?? "" }),
       added > 0 && enabled === 0 && first,
-      added < 0 && enabled === 1 && last,
+      edit.delete && entries.length === 1 ? last : enabled + added === 0 && (added < 0 || !entries.length) && disabled,
     ];
     return approveChange(
       { [member]: edit },
@@ -146,6 +147,7 @@ export const authenticatorChain = (entries: Entries = []): ChainKind => ({
     t(
       "No authenticator is left. Passwords are no longer checked, and by default only clients on loopback can connect.",
     ),
+    t("All authenticators are disabled. Clients that need them cannot connect."),
   ),
 });
 
@@ -157,6 +159,7 @@ export const sourceChain = (entries: Entries = []): ChainKind => ({
     "source",
     entries,
     t("This is the first ACL source. What no rule matches is denied at once, unless the default decision is Allow."),
-    t("No ACL source is left. Every client may then publish and subscribe to every topic."),
+    t("No ACL source is left. Every client may then publish and subscribe to every topic, unless the default decision is Deny."),
+    t("All ACL sources are disabled. Clients can neither publish nor subscribe, unless the default decision is Allow."),
   ),
 });

@@ -61,7 +61,9 @@ async function readPage({ limit, cursor, ...filters }: Selection, signal: AbortS
 
 function MissingAcl() {
   const sources = useGet("/authorization/sources").data?.sources;
-  if (!sources || sources.some(({ enable }) => enable)) return null;
+  const noMatch = useGet("/authorization/settings").data?.no_match;
+  const isOpen = noMatch === "allow" ? sources?.every(({ enable }) => !enable) : noMatch === "auto" && sources?.length === 0;
+  if (!isOpen) return null;
   return (
     <Banner tone="warn">
       {t("No ACL source is enabled, so every client may use every topic.")}{" "}
