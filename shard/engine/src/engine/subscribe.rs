@@ -133,10 +133,8 @@ impl Engine {
         };
         self.clients.counters.packets_subscribe_received += 1;
         self.clients.signal_subscribe(session, subscribe);
-        let identifier = subscribe
-            .properties
-            .subscription_id
-            .and_then(NonZeroU32::new);
+        let properties = &subscribe.properties;
+        let identifier = properties.subscription_id.and_then(NonZeroU32::new);
         let start = start_property(subscribe);
         let mut items = Vec::with_capacity(verdicts.len().max(1));
         for (position, mut request) in subscribe.requests.iter().enumerate() {
@@ -150,11 +148,8 @@ impl Engine {
                 subscription: subscription_options(&request, identifier),
             };
             let verdict = verdicts.get(position).copied().unwrap_or(Ok(()));
-            let hooks = |()| {
-                self.clients
-                    .hook_subscribe(session, request.filter, request.qos)
-            };
-            let verdict = verdict.and_then(hooks);
+            let (text, qos) = (request.filter, request.qos);
+            let verdict = verdict.and_then(|()| self.clients.hook_subscribe(session, text, qos));
             // The only failure code of a 3.x SUBACK would look like a denial.
             if !is_v5 && verdict == Err(Authorization::UNAVAILABLE) {
                 return self.disconnect(key, Authorization::UNAVAILABLE, now, out);
