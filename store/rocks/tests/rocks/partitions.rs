@@ -270,3 +270,16 @@ fn a_repair_sets_the_partitions_aside() {
         );
     }
 }
+
+#[test]
+fn a_repair_counts_what_only_the_log_of_a_partition_has() {
+    let (original, kept) = (folder(), session(3, 1));
+    let (store, mut ports) = start(original.path(), 1, Settings::default());
+    write(&mut ports[0], 1, replicate(1, vec![put_session(kept)]));
+    let unapplied = [entry(4, vec![enqueue(7, &[kept], 0)])];
+    write(&mut ports[0], 2, vec![write_log(3, 1, 1, &unapplied)]);
+    drop(store);
+    let to = original.path().join("repaired");
+    let repaired = repair(original.path(), None, &to, OPTIONS).expect("it can be read");
+    assert_eq!(repaired.saved.records[usize::from(Family::Queue.tag())], 1);
+}
