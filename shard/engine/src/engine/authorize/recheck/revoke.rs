@@ -96,7 +96,7 @@ impl Engine {
         for (entitlement, request) in &verdict.denied {
             match entitlement {
                 Entitlement::Subscription(id) => {
-                    has_denied |= self.deny_subscription(key, *id, out)
+                    has_denied |= self.deny_subscription(key, *id, out);
                 }
                 Entitlement::Will => {
                     let reason = ReasonCode::NotAuthorized;
