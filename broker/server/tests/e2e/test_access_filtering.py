@@ -104,13 +104,14 @@ def test_a_queue_is_filtered_after_a_crash(files):
     expect_allowed(reader)
 
 
-def test_a_user_who_takes_a_session_over_gets_only_its_own_share(files):
-    bob, writer = files.client("bob", "reader", **PERSISTENT), files.client("root")
-    bob.subscribe(("t/#", 1))
+def test_a_user_who_takes_a_session_over_gets_only_its_own_share(start):
+    broker = start({MODE: "exceptions", "authorization.sources": [{"type": "file", "rules": RULES}]})
+    anonymous, writer = broker.client("reader", **PERSISTENT), broker.client()
+    anonymous.subscribe(("t/#", 1))
     publish_both(writer)
-    assert {bob.expect(wire.PUBLISH).payload for _ in range(2)} == {b"denied", b"allowed"}
-    expect_allowed(files.client("alice", "reader", **PERSISTENT))
-    bob = files.client("bob", "reader", **PERSISTENT)
+    assert {anonymous.expect(wire.PUBLISH).payload for _ in range(2)} == {b"denied", b"allowed"}
+    expect_allowed(broker.client("reader", user="alice", **PERSISTENT))
+    bob = broker.client("reader", user="bob", **PERSISTENT)
     publish_both(writer)
     assert set(bob.payloads(2)) == {b"denied", b"allowed"}
 
@@ -129,14 +130,17 @@ def test_acl_changes_apply_to_queued_messages_even_after_an_unsubscribe(files):
     expect_allowed(reader)
 
 
-def test_a_subscription_that_would_now_be_refused_ends(files):
+def test_a_subscription_that_would_now_be_refused_delivers_nothing(files):
     reader = files.client("alice", "reader", **PERSISTENT)
     reader.subscribe(("t/#", 1))
     files.rules.write_text("deny all subscribe eq t/#\n" + RULES)
     files.reload()
     reader.expect_disconnect(NOT_AUTHORIZED)
-    files.client("alice", "reader", **PERSISTENT)
-    assert "t/#" not in json.dumps(ok(files.broker, "GET", "/clients/reader/subscriptions"))
+    reader = files.client("alice", "reader", **PERSISTENT)
+    publish_both(files.client("root"), 0)
+    until(lambda: files.broker.counter("delivery.dropped.revoked") == 2, "both messages are withheld")
+    reader.quiet()
+    assert "t/#" in json.dumps(ok(files.broker, "GET", "/clients/reader/subscriptions"))
 
 
 def test_subscriptions_beyond_the_remembered_ones_are_filtered(start, tmp_path):

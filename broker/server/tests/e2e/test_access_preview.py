@@ -202,4 +202,4 @@ def test_a_first_file_source_revokes_what_no_rule_matches(broker):
     source = {"type": "file", "rules": "allow all subscribe kept/#\n"}
     assert preview(broker, source={"settings": source})["revoked_subscriptions"] == 1
     ok(broker, "POST", SOURCES, source)
-    until(lambda: [it["topic"] for it in ok(broker, "GET", "/subscriptions")["data"]] == ["kept/a"], "it is revoked")
+    until(lambda: broker.counter("client.revoked") == 1, "it is revoked")

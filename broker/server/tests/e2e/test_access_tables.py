@@ -196,7 +196,7 @@ def test_in_a_cluster(start, tmp_path, idle):
     assert denied(proxied, "a", "b") == ["a"]
     assert proxied.subscribe(("b", 1)).code == 1
     deny(nodes[1], f"clients/{name}", "b")
-    until(lambda: ok(nodes[0], "GET", f"/clients/{name}/subscriptions") == [], "the subscription is revoked")
+    until(lambda: nodes[2].counter("client.revoked") == 1, "the subscription is revoked")
     assert denied(proxied, "a", "b") == ["b"]
     ok(nodes[1], "POST", "/banned", {"as": "clientid", "who": name})
     proxied.expect_disconnect(0x98)

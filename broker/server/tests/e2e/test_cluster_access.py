@@ -115,7 +115,7 @@ def test_rules_of_one_node_hold_on_all(nodes):
         until(lambda: granted(client, "home/1"), "the rule holds", pause=0.1)
     run(nodes[1], "acl", "delete", "user", "eve")
     for broker, client in zip(nodes, clients):
-        until(lambda: broker.counter("client.revoked") == 1, "the subscription ends")
+        until(lambda: broker.counter("client.revoked") == 1, "the subscription is denied")
         assert client.publish("home/1", b"", 1).code == NOT_AUTHORIZED
     agree(nodes, {"user eve"})
 

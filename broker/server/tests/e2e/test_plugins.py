@@ -164,7 +164,7 @@ def test_access_hooks_decide_what_authenticators_and_acl_rules_leave_open(start)
     assert [root.publish(topic, "x", 1).code for topic in ["N", "Y/open"]] == [0x10, 0]
     assert ann.message().topic == "Y/open"
     ok(broker, "PUT", "/plugins/guest/stop")
-    until(lambda: not ok(broker, "GET", "/subscriptions")["data"], "what only the plugin allowed is revoked")
+    until(lambda: broker.counter("client.revoked") == 1, "what only the plugin allowed is revoked")
     broker.dial().connect("c", 0x86, user="bob", password="Yes")
 
 

@@ -34,7 +34,7 @@ def test_rules_hold_as_soon_as_they_are_there(broker):
     alice.publish("home/1", b"1")
     assert (alice.expect(wire.PUBLISH).payload, bob.expect(wire.PUBLISH).payload) == (b"1", b"1")
     run(broker, "acl", "delete", "user", "bob")
-    until(lambda: broker.counter("client.revoked") == 1, "the subscription ends")
+    until(lambda: broker.counter("client.revoked") == 1, "the subscription is denied")
     alice.publish("home/1", b"2")
     assert alice.expect(wire.PUBLISH).payload == b"2"
     bob.quiet()

@@ -161,7 +161,7 @@ def test_the_acl_can_name_a_queue_or_a_stream(start, tmp_path):
     assert alice.subscribe(("$share/other/t/#", 1)).code == 1
     declare(files.broker, "queue")
     declare(files.broker, "queue", "other")
-    until(lambda: not ok(files.broker, "GET", "/subscriptions")["data"], "the group's member is revoked")
+    until(lambda: files.broker.counter("client.revoked") == 1, "the group's member is revoked")
     for denied in ("$queue/other", "$queue/other/t/0", "$share/other/t/#"):
         assert alice.subscribe((denied, 1)).code == NOT_AUTHORIZED
     for allowed in ("$queue/s", "$stream/s", "$queue/t/#"):

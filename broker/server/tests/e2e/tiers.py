@@ -18,6 +18,7 @@ CORE = (
     "test_access.py::test_reasons_as_clients_know_them[v5]",
     "test_access.py::test_new_rules_hold_for_clients_that_are_there[2]",
     "test_access.py::test_bans_hold_for_clients_that_are_there",
+    "test_access_denials.py::test_streams_queues_and_groups_lose_nothing_to_a_denied_reader",
     "test_access_filtering.py::test_a_queue_is_filtered_after_a_crash",
     "test_accounts.py::test_the_printed_link_creates_the_first_administrator_once",
     "test_accounts.py::test_api_keys_are_created_limited_and_deleted",
@@ -384,6 +385,7 @@ STABLE_CLUSTERS = (
     "test_gateway_stomp.py::test_messages_cross_a_cluster",
     "test_quic_balancer.py::test_in_a_cluster",
     "test_refusals.py::test_any_node_finds",
+    "test_access_denials.py::test_a_denial_is_undone_in_a_cluster",
     "test_access_tables.py::test_in_a_cluster",
     "test_request.py::test_in_a_cluster",
     "test_replication.py::test_a_client_id_has_one_connection_in_the_cluster",
@@ -402,6 +404,7 @@ STABLE_CLUSTERS = (
 # The other cluster tests. They wait for a failover, or for the balancer, whose pace follows the failover timeout.
 CHANGING_CLUSTERS = (
     "test_alarm_webhooks.py::test_a_node_without_a_majority",
+    "test_access_denials.py::test_another_account_gets_no_session",
     "test_access_filtering.py::test_filtering_holds_through_another_node",
     "test_backup.py::test_an_archive_of_a_single_broker_restores_into_a_node",
     "test_bridge_damage.py::test_a_leader_quarantines",
