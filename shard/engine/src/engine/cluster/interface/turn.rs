@@ -95,8 +95,13 @@ impl Engine {
     pub(crate) fn cluster_paused(&mut self, length: Duration, now: Instant) {
         if let Some(state) = &mut self.cluster.replicated {
             let is_holding = state.handle_pause(length, now);
+            let may_have_failed = state.has_resumed_at(now);
             self.clients.set_holding_input(is_holding);
-            self.clients.now = now;
+            if may_have_failed {
+                // The links may have stayed open.
+                self.clients.now = now;
+                self.expect_backlog(now);
+            }
         }
     }
 

@@ -152,6 +152,11 @@ impl Replicated {
         self.absence.is_holding(now)
     }
 
+    /// Whether a pause that was long enough for a failover has ended at `now`.
+    pub(crate) fn has_resumed_at(&self, now: Instant) -> bool {
+        self.absence.resumed_at == now
+    }
+
     /// Until when a PUBLISH on a connection from `accepted_at` must wait. Records the connection if so.
     pub(crate) fn hold_publish(
         &mut self,

@@ -12,7 +12,7 @@ use crate::interface::Outputs;
 use crate::routing::Envelope;
 
 impl Engine {
-    /// Begins or prolongs a catch-up, if a link from another node has resumed after an absence of this one.
+    /// Begins or prolongs a catch-up, if the shard or a link from another node has resumed after an absence of this one.
     pub(in crate::engine::cluster) fn expect_backlog(&mut self, now: Instant) {
         let state = self.cluster.replicated.as_deref();
         if let Some(state) = state.filter(|it| it.is_returning(now)) {
