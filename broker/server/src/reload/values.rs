@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, anyhow, bail};
 use broker_config::{
     CHANGES_FILE, Changes, Config, Effective, FileSnapshot, LoadError, Loaded, Scope,
+    check_tls_kept, is_written,
 };
 use broker_control::{
     AccessChain, BrokerHandle, ConfigChange, Control, NodeHistory, changes_of, write_private,
@@ -116,7 +117,13 @@ impl Reload {
     }
 
     /// Refuses a request that turns off TLS or certificate verification with a key that it neither sets nor resets.
-    fn check_tls_kept(&self, request: &ConfigChange, loaded: &Loaded) -> anyhow::Result<()> {
+    /// `loaded` is the configuration with the second of `changes`, and the first are the present ones.
+    async fn check_tls_kept(
+        &self,
+        request: &ConfigChange,
+        changes: [&Changes; 2],
+        loaded: &Loaded,
+    ) -> anyhow::Result<()> {
         // Without a request, the node follows what the cluster has committed.
         if request.values.is_empty() && request.restores.is_none() {
             return Ok(());
@@ -125,9 +132,19 @@ impl Reload {
             let values = request.values.iter();
             let set = values.filter_map(|(name, it)| Some((name.as_str(), it.as_deref()?)));
             let mut names = request.values.keys().filter_map(|it| Changes::key(it));
-            names.any(|name| name == key) || broker_config::is_written(&Effective::set_by(set), key)
+            names.any(|name| name == key) || is_written(&Effective::set_by(set), key)
         };
-        broker_config::check_tls_kept(&self.config, loaded, is_named).map_err(anyhow::Error::msg)
+        // A node's own value must not hide one of the cluster that the node has yet to apply.
+        if let Some(latest) = self.unapplied.as_ref().filter(|_| request.is_node_only) {
+            let [before, after] =
+                changes.map(|it| Layers::of_node(it.clone(), Some(latest)).merged());
+            if let Ok(before) = self.load_snapshot(before).await
+                && let Ok(after) = self.load_snapshot(after).await
+            {
+                check_tls_kept(&before.config, &after, is_named).map_err(anyhow::Error::msg)?;
+            }
+        }
+        check_tls_kept(&self.config, loaded, is_named).map_err(anyhow::Error::msg)
     }
 
     /// Changes the node's own values atomically, or only validates a dry run.
@@ -383,7 +400,7 @@ impl Reload {
         changes::check_not_overridden(request, &loaded.values)?;
         self.check_feature_level(&loaded.config)?;
         self.check_new_keys(request)?;
-        self.check_tls_kept(request, &loaded)?;
+        Box::pin(self.check_tls_kept(request, [&former, &changes], &loaded)).await?;
         protection::check_confirmed(request, &self.config, &loaded.config)?;
         let data_dir = Path::new(&self.config.node.data_dir);
         logging::check_change(&self.config.log, &loaded.config.log, data_dir)?;

@@ -187,8 +187,9 @@ def test_certificates_show_their_subject_and_expiry(closed, broker, tmp_path):
     for wrong in (str(file), key):
         status, problem = api(broker, "POST", "/config/certificates/inspect", {"pem": wrong})
         assert status == 400 and key.splitlines()[1] not in problem["message"]
-    backend = {"backend": "http", "http": {"url": closed, "cacertfile": str(file)}}
-    connector = {"url": closed, "ssl": {"cacertfile": pem}}
+    url = closed.replace("http:", "https:")
+    backend = {"backend": "http", "http": {"url": url, "cacertfile": str(file)}}
+    connector = {"url": url, "ssl": {"cacertfile": pem}}
     ok(broker, "PUT", "/configs", {"authentication": [backend], "connectors.http.c": connector})
     file.unlink()
     rows = {row["key"]: row for row in ok(broker, "GET", "/config/certificates")["data"]}

@@ -168,10 +168,13 @@ def test_a_new_node_that_cannot_bind_a_listener_leads_nothing_until_it_has_its_o
     names = fill(first)
 
     port = free_port()
-    whole = json.dumps({"bind": f"{HOST}:{port}", "ssl_options": tls})
+    silent = {listener: {"bind": f"{HOST}:{port}", "ssl_options": tls}}
+    code, refusal = call(first, "PUT", "/configs?node=n1", silent)
+    assert code == 409 and "ssl_options.verify` without naming it" in refusal["message"]
+    whole = json.dumps({"bind": f"{HOST}:{port}", "ssl_options": tls | {"verify": "verify_none"}})
     replace = ("config", "set", listener, whole, "--node", "n1")
     rebind = ("config", "set", f"{listener}.bind", f"{HOST}:{port}", "--node", "n1")
-    dropped = f"default: {listener}.ssl_options.cacertfile, {listener}.ssl_options.verify;"
+    dropped = f"default: {listener}.ssl_options.cacertfile;"
     assert dropped in run(first, *replace, "--dry-run")
     run(first, *rebind, "--dry-run")
     stuck.dial().connect("device", code=SERVER_UNAVAILABLE)

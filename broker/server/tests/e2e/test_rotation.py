@@ -204,14 +204,14 @@ def test_alarms_name_what_is_unapplied_unusable_or_about_to_expire(start, tmp_pa
         client.connect(user="leaver", password="secret")
 
 
-def test_a_reload_with_an_emptied_ca_file_fails_and_applies_the_rest(start, tmp_path):
+def test_a_reload_with_a_damaged_ca_file_fails_and_applies_the_rest(start, tmp_path):
     fleet = Fleet(tmp_path)
     project(tmp_path, users="leaver:$plain$secret\n")
     broker = start({"authentication": [{"file": str(tmp_path / "users")}]} | fleet.listeners(ssl=free_port()))
     broker.expect_log("certificates_refused")
     trusted = Path(fleet.tls["cacertfile"])
     former = trusted.read_text()
-    trusted.write_text("")
+    trusted.write_text(former[:100])
     project(tmp_path, users="joiner:$plain$secret\n")
     reload = broker.cli("config", "reload", "--config", str(broker.config_file()))
     assert reload.returncode == 1 and "ssl:default keeps its previous certificates" in reload.stderr, reload

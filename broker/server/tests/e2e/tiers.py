@@ -116,6 +116,7 @@ CORE = (
     "test_tenant_isolation.py::test_messages_of_every_kind_stay_in_their_tenant",
     "test_tls.py::test_resumption[-tls1_3]",
     "test_tls.py::test_revoked_certificates",
+    "test_tls_defaults.py::test_a_ca_file_turns_tls_on",
     "test_tls_devices.py::test_a_listener_with_one_legacy_suite",
     "test_topics.py::test_exclusive_has_one_holder",
     "test_topics.py::test_auto_subscribe[v5]",
@@ -399,6 +400,7 @@ STABLE_CLUSTERS = (
     "test_tutorial.py::test_the_tutorial",
     "test_workers.py::test_in_a_cluster",
     "test_origins.py::test_in_a_cluster",
+    "test_tls_defaults.py::test_no_change_ends_mutual_tls_in_a_cluster",
 )
 
 # The other cluster tests. They wait for a failover, or for the balancer, whose pace follows the failover timeout.

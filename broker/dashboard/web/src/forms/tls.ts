@@ -54,7 +54,17 @@ export function serverTls(inputs: Json, options = "ssl_options", suggestsNames =
       ],
     },
   ];
-  if ((inputs[verify] ?? valueAt(inputs, verify)) !== "verify_peer") return identity;
+  const authorities: Field = {
+    name: `${options}.cacertfile`,
+    label: t("CA bundle"),
+    kind: "pem",
+    help: t("Used to verify client certificates."),
+  };
+  if ((inputs[verify] ?? valueAt(inputs, verify)) !== "verify_peer") {
+    // The broker refuses an unused bundle on a listener without authentication, so it must be possible to clear it.
+    const isShown = authorities.name in inputs || Boolean(valueAt(inputs, authorities.name));
+    return isShown ? [...identity, authorities] : identity;
+  }
   return [
     ...identity,
     {
@@ -64,13 +74,7 @@ export function serverTls(inputs: Json, options = "ssl_options", suggestsNames =
       initial: true,
       sparse: true,
     },
-    {
-      name: `${options}.cacertfile`,
-      label: t("CA bundle"),
-      kind: "pem",
-      required: true,
-      help: t("Used to verify client certificates."),
-    },
+    { ...authorities, required: true },
     ...certificateNames(suggestsNames),
   ];
 }

@@ -7,6 +7,7 @@ data:
   skein.conf: |
     listeners.tcp.default.bind = "0.0.0.0:1883"
     api.bind = "0.0.0.0:18083"
+    api.ssl_options.certfile = ""
     cluster {
       key_file = /run/skein-cluster/cluster.key
       bind = "0.0.0.0:7946"
