@@ -32,9 +32,7 @@ pub(super) fn ended(before: &Config, after: &Config) -> Vec<String> {
         }
     }
     if access::has_acl(before) && !access::has_acl(after) {
-        ended.push(
-            "the ACL ends: no source is left, so every client may use every topic".to_owned(),
-        );
+        ended.push("the ACL ends: every client may use every topic".to_owned());
     }
     ended
 }
@@ -69,6 +67,8 @@ mod tests {
 
     const USERS: (&str, &str) = ("AUTHENTICATION", "[{backend = built_in_database}]");
     const ACL: (&str, &str) = ("AUTHORIZATION__SOURCES", "[{type = built_in_database}]");
+    const DISABLED_ACL: (&str, &str) = (ACL.0, "[{type = built_in_database, enable = false}]");
+    const ALLOW: (&str, &str) = ("AUTHORIZATION__NO_MATCH", "allow");
     const ANONYMOUS: (&str, &str) = ("AUTHENTICATION_SETTINGS__ALLOW_ANONYMOUS", "true");
     const OPEN: (&str, &str) = ("LISTENERS__TCP__DEFAULT__ENABLE_AUTHN", "false");
 
@@ -90,6 +90,8 @@ mod tests {
             ended_by(&[USERS, ACL], &[]),
             ["authentication ends", "the ACL ends"]
         );
+        assert_eq!(ended_by(&[ACL], &[DISABLED_ACL, ALLOW]), ["the ACL ends"]);
+        assert!(ended_by(&[ACL], &[DISABLED_ACL]).is_empty());
         for setting in [ANONYMOUS, OPEN] {
             assert_eq!(
                 ended_by(&[USERS], &[USERS, setting]),
