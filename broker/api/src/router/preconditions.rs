@@ -177,18 +177,14 @@ async fn tagged(response: Response, live_fields: &[&str]) -> Response {
     (EntityTag::of(content), response).into_response()
 }
 
-/// Removes the field at a path such as `listeners.running`. A list stands for each of its items.
-fn remove_field(value: &mut Value, path: &str) {
+/// Removes a field from an object, or from each item of a list.
+fn remove_field(value: &mut Value, name: &str) {
     if let Value::Array(items) = value {
         for item in items {
-            remove_field(item, path);
-        }
-    } else if let Some((name, rest)) = path.split_once('.') {
-        if let Some(inner) = value.get_mut(name) {
-            remove_field(inner, rest);
+            remove_field(item, name);
         }
     } else if let Value::Object(fields) = value {
-        fields.remove(path);
+        fields.remove(name);
     }
 }
 
@@ -221,11 +217,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_live_field_is_removed_only_at_its_path() {
-        let mut value = json!({"a": 1, "list": [{"a": 2, "b": 3}, {"b": 4}], "b": 5});
-        for path in ["a", "list.b", "missing.a"] {
-            remove_field(&mut value, path);
-        }
-        assert_eq!(value, json!({"list": [{"a": 2}, {}], "b": 5}));
+    fn a_live_field_is_removed_from_each_item_but_not_from_its_settings() {
+        let mut value = json!([{"status": 1, "headers": {"status": 2}}, {"name": 3}]);
+        remove_field(&mut value, "status");
+        assert_eq!(value, json!([{"headers": {"status": 2}}, {"name": 3}]));
     }
 }

@@ -260,6 +260,14 @@ fn visible_values(context: &Context) -> Vec<ConfigValue> {
     values.map(|value| ConfigValue::from(&value)).collect()
 }
 
+/// The tag of a resource whose settings are at or below `key`.
+///
+/// Take it before the resource is read: a change in between then makes the tag stale, and not the values.
+pub(crate) async fn section_tag(context: &Context, key: &str) -> EntityTag {
+    let key = Changes::key(key).unwrap_or_else(|| key.to_owned());
+    entity_tag(context, &visible_values(context), Some(&key)).await
+}
+
 /// The tag of the values at or below `section`, or of all.
 ///
 /// In a cluster it covers only the replicated changes, because files and the environment differ between nodes.

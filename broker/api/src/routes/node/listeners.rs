@@ -15,7 +15,7 @@ use shard_runtime::BoundListener;
 use utoipa::ToSchema;
 
 use super::configs::{self, ConfigReport};
-use crate::request::{Body, ErrorCode, PathParams, Problem};
+use crate::request::{Body, EntityTag, ErrorCode, PathParams, Problem};
 use crate::routes::context::Context;
 
 /// The listener that exists without any configuration.
@@ -174,16 +174,19 @@ pub(crate) async fn list_listeners(broker: BrokerHandle) -> Json<Vec<Listener>> 
     Json(all(&broker))
 }
 
-declare!(show_listener: access = Viewer, scope = System, cluster = Gather(Status), live_fields = &["node_status", "status.current_connections", "status.running", "status.tls"]);
+declare!(show_listener: access = Viewer, scope = System, cluster = Gather(Status));
 /// Show a listener
 #[utoipa::path(get, path = "/listeners/{id}", tag = "Listeners", params(("id" = String, Path,)), responses((status = 200, body = Listener)))]
 pub(crate) async fn show_listener(
-    broker: BrokerHandle,
+    context: Context,
     PathParams(id): PathParams,
-) -> Result<Json<Listener>, Problem> {
-    let listener = all(&broker)
-        .into_iter()
-        .find(|listener| *listener.id == *id);
+) -> Result<(EntityTag, Json<Listener>), Problem> {
+    let tag = configs::section_tag(&context, &key(&id).unwrap_or_default()).await;
+    Ok((tag, find_listener(&context.broker, &id)?))
+}
+
+fn find_listener(broker: &BrokerHandle, id: &str) -> Result<Json<Listener>, Problem> {
+    let listener = all(broker).into_iter().find(|listener| *listener.id == *id);
     listener.map(Json).ok_or_else(no_listener)
 }
 

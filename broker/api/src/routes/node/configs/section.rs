@@ -6,7 +6,7 @@ use axum::Json;
 use serde_json::Value;
 
 use super::{
-    ConfigQuery, ConfigReport, ConfigValue, change, changes_from_body, entity_tag, visible_values,
+    ConfigQuery, ConfigReport, ConfigValue, change, changes_from_body, section_tag, visible_values,
 };
 use crate::request::{Body, EntityTag, Parameters, PathParams, Problem};
 use crate::routes::context::Context;
@@ -86,9 +86,7 @@ pub(crate) async fn show_section(
     context: Context,
     PathParams(name): PathParams,
 ) -> Result<(EntityTag, Json<Value>), Problem> {
-    // The tag comes first: if a change lands in between, the tag is stale and not the values.
-    let values = visible_values(&context);
-    let tag = entity_tag(&context, &values, Some(&name)).await;
+    let tag = section_tag(&context, &name).await;
     Ok((tag, read(&context, &name)?))
 }
 

@@ -8,8 +8,8 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::{Listener, ListenerStatus, NodeListenerStatus, all, key, show_listener};
-use crate::request::{Body, ErrorCode, PathParams, Problem};
+use super::{Listener, ListenerStatus, NodeListenerStatus, all, find_listener, key};
+use crate::request::{Body, ErrorCode, Problem};
 use crate::routes::context::Context;
 use crate::routes::node::configs;
 
@@ -55,7 +55,7 @@ pub(crate) async fn create_listener(
     let key = key(&id)?;
     let values = configs::changes_from_body(values, |name| format!("{key}.{name}"))?;
     configs::set(&context, values).await?;
-    show_listener(context.broker, PathParams(id)).await
+    find_listener(&context.broker, &id)
 }
 
 declare!(list_listener_totals: access = Viewer, scope = System, cluster = Gather(Status));
