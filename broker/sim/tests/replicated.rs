@@ -40,6 +40,7 @@ fn part(part: u64) {
             ("deferred wills", run.stats.deferred_wills),
             ("clean wills", run.stats.clean_wills),
             ("roamed", run.stats.roamed),
+            ("merged", run.stats.merged),
             ("disk losses", run.stats.disk_losses),
             ("damaged stores", run.stats.damaged_stores),
             ("kept stores", run.stats.kept_stores),

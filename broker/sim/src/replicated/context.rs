@@ -108,6 +108,8 @@ pub struct ReplicatedStats {
     pub delayed_obligations: u64,
     /// Devices that have left a node which was cut off or paused.
     pub roamed: u64,
+    /// Messages for clean subscribers whose order was checked after their node had been unreachable.
+    pub merged: u64,
     /// Acknowledged retained messages.
     pub retained: u64,
     /// Messages that readers got from streams.

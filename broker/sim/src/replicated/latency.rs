@@ -54,7 +54,8 @@ pub(super) struct CleanTraffic {
     /// The healthy paths, by the publisher's and the subscriber's machine.
     paths: BTreeMap<(usize, usize), Path>,
     messages: usize,
-    order: Order,
+    /// By the subscriber's machine.
+    orders: Vec<Order>,
     /// When each machine was last paused, cut off from the majority or marked as failed.
     absent_at: BTreeMap<usize, Instant>,
     is_stopped: bool,
@@ -78,6 +79,7 @@ impl CleanTraffic {
             subscribers: all(Job::Subscribe).collect(),
             publishers: all(Job::Publish).collect(),
             probers: all(Job::Probe).collect(),
+            orders: machines.clone().map(|_| Order::default()).collect(),
             ..Self::default()
         }
     }
@@ -109,14 +111,13 @@ impl CleanTraffic {
         for (to, node) in nodes.iter_mut().enumerate().take(machines) {
             self.publishers[to].poll(node.as_mut(), context)?;
             for message in self.publishers[to].take_acknowledged() {
-                self.order.note_acknowledged(message, context.now);
-            }
-            if !self.subscribers[to].is_ready() {
-                self.order.forget(to);
+                for order in &mut self.orders {
+                    order.note_acknowledged(message, context.now);
+                }
             }
             self.probers[to].poll(node.as_mut(), context)?;
             for message in self.subscribers[to].poll(node.as_mut(), context)? {
-                self.order.check_delivery(to, message)?;
+                context.stats.merged += u64::from(self.orders[to].check_delivery(to, message)?);
                 for (_, path) in self.paths.iter_mut().filter(|(ends, _)| ends.1 == to) {
                     path.owed.remove(&message);
                 }
@@ -158,6 +159,7 @@ impl CleanTraffic {
     fn note_absences(&mut self, nodes: &[Option<Node>], map: &PartitionMap, now: Instant) {
         for (to, node) in nodes.iter().enumerate().take(self.subscribers.len()) {
             let Some(node) = node.as_ref().filter(|_| self.subscribers[to].is_ready()) else {
+                self.orders[to] = Order::default();
                 continue;
             };
             let is_linked = |other: &&Node| last_link(other, node, now).is_some();
@@ -170,6 +172,22 @@ impl CleanTraffic {
             };
             if !node.is_reading(now) || !is_in(map) || !node.maps().flatten().all(is_in) {
                 self.absent_at.insert(to, now);
+            }
+            let others = || {
+                nodes
+                    .iter()
+                    .flatten()
+                    .filter(|it| it.process != node.process)
+            };
+            let is_calm = |one: &Node| {
+                map.is_live(one.process.member)
+                    && others().all(|other| last_link(one, other, now).is_some())
+            };
+            if others().all(is_calm) {
+                let is_unreachable = now < node.paused_until || !others().any(|it| is_linked(&it));
+                self.orders[to].set_unreachable(is_unreachable);
+            } else {
+                self.orders[to] = Order::default();
             }
         }
     }
@@ -210,7 +228,8 @@ impl CleanTraffic {
         };
         self.messages += 1;
         let is_held = client.has_seen_pause && now < node.holds_input_until;
-        self.order.note_sent(message, qos, now);
+        let others = self.orders.iter_mut().enumerate().filter(|it| it.0 != from);
+        others.for_each(|(_, order)| order.note_sent(message, qos, now));
         if !client.publish(node, message, qos, context) || !client.is_bounded(qos) || is_held {
             return;
         }

@@ -1,6 +1,7 @@
-//! A client that has moved to another node must not overtake its earlier messages, even after the subscriber's node was absent.
+//! The backlogs that several nodes keep for an unreachable one arrive in the order of their publication.
 //!
-//! Any publisher may be that client. So a message that was acknowledged before another was sent arrives before it.
+//! Any publisher may be a client that has moved, so a message that was acknowledged before another was sent must come first.
+//! That is checked for the messages of one absence, as long as no other node is disturbed.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -8,13 +9,15 @@ use std::collections::BTreeMap;
 use wire_message::{Instant, Qos};
 
 use crate::replicated::context::CLOCK_SKEW_MS;
-use crate::violation::{Checked, ensure};
+use crate::violation::{Violation, ensure};
 
+/// The messages for one subscriber.
 #[derive(Default)]
 pub(super) struct Order {
     messages: BTreeMap<usize, Sent>,
-    /// The last message to be sent among those that have arrived, by the subscriber's machine and the QoS.
-    newest: BTreeMap<(usize, Qos), usize>,
+    /// The last one to be sent among those that have arrived.
+    newest: BTreeMap<Qos, usize>,
+    is_unreachable: bool,
 }
 
 struct Sent {
@@ -24,13 +27,24 @@ struct Sent {
 }
 
 impl Order {
+    /// Records whether no other node reaches the subscriber's. Each absence starts afresh.
+    pub(super) fn set_unreachable(&mut self, is_unreachable: bool) {
+        if is_unreachable && !self.is_unreachable {
+            *self = Self::default();
+        }
+        self.is_unreachable = is_unreachable;
+    }
+
+    /// Records a message that another node has got.
     pub(super) fn note_sent(&mut self, message: usize, qos: Qos, at: Instant) {
         let sent = Sent {
             qos,
             at,
             acknowledged_at: None,
         };
-        self.messages.insert(message, sent);
+        if self.is_unreachable {
+            self.messages.insert(message, sent);
+        }
     }
 
     pub(super) fn note_acknowledged(&mut self, message: usize, now: Instant) {
@@ -39,14 +53,16 @@ impl Order {
         }
     }
 
-    /// Forgets what a subscriber has received, because it has a new session.
-    pub(super) fn forget(&mut self, machine: usize) {
-        self.newest.retain(|(it, _), _| *it != machine);
-    }
-
-    pub(super) fn check_delivery(&mut self, machine: usize, message: usize) -> Checked {
-        let sent = &self.messages[&message];
-        let newest = self.newest.entry((machine, sent.qos)).or_insert(message);
+    /// Returns whether the message is one of a backlog.
+    pub(super) fn check_delivery(
+        &mut self,
+        machine: usize,
+        message: usize,
+    ) -> Result<bool, Violation> {
+        let Some(sent) = self.messages.get(&message) else {
+            return Ok(false);
+        };
+        let newest = self.newest.entry(sent.qos).or_insert(message);
         *newest = message.max(*newest);
         let skew = Duration::from_millis(CLOCK_SKEW_MS.into());
         let is_overtaken = |at: Instant| at + skew < self.messages[newest].at;
@@ -54,6 +70,7 @@ impl Order {
             !sent.acknowledged_at.is_some_and(is_overtaken),
             "ordered",
             || format!("machine {} got l{newest} before l{message}", machine + 1),
-        )
+        )?;
+        Ok(true)
     }
 }

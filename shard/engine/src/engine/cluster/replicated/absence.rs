@@ -37,6 +37,8 @@ pub(super) struct Absence {
     recovery: Range<Instant>,
     /// The last time at which it was paused, cut off or marked as failed.
     end: Instant,
+    /// When the shard first began to route. Before that, no other node keeps a backlog for its sessions.
+    started_at: Option<Instant>,
     /// The connections whose PUBLISH waits after a pause.
     held: BTreeSet<ConnectionKey>,
     /// The latest epoch in which each node was marked as failed. At [`FAILURES_MAX`], removed nodes are forgotten.
@@ -100,7 +102,11 @@ impl Absence {
     /// Whether an absence, or a pause that may have been one, has ended so recently that the links are still resuming.
     fn has_just_ended(&self, now: Instant) -> bool {
         let end = self.end.max(self.resumed_at);
-        end > Instant::ZERO && now < self.recovery_end(end)
+        self.started_at.is_some_and(|it| it < end) && now < self.recovery_end(end)
+    }
+
+    pub(super) fn note_routing(&mut self, now: Instant) {
+        self.started_at.get_or_insert(now);
     }
 
     pub(super) const fn is_isolated(&self) -> bool {
@@ -181,8 +187,7 @@ impl Replicated {
 
     /// Whether this shard has been in service, and now knows or suspects that it was marked as failed.
     pub(super) fn is_returning(&self, now: Instant) -> bool {
-        let has_routed = self.producer.view().own_stamp().is_some();
-        has_routed && (self.absence.has_just_ended(now) || !self.is_live())
+        self.absence.has_just_ended(now) || self.absence.started_at.is_some() && !self.is_live()
     }
 
     /// Whether it is in service under a map in which its node is live.

@@ -408,6 +408,7 @@ impl Engine {
         }
         let has_routed = state.producer.view().own_stamp().is_some();
         let was_absent = has_routed && !state.producer.is_live(state.settings.generation.stamp());
+        state.absence.note_routing(now);
         if was_absent {
             state.note_absence(now);
             if let Some(catch_up) = self.clients.cluster.catch_up_mut() {
