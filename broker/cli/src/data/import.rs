@@ -197,7 +197,7 @@ fn parse(text: &[u8]) -> Option<Changes> {
 
 /// The run-time settings of a data directory, unless they are missing or damaged.
 fn settings(data_dir: &Path) -> Option<Changes> {
-    parse(&fs::read(data_dir.join(CHANGES_FILE)).ok()?)
+    Changes::parse(&fs::read_to_string(data_dir.join(CHANGES_FILE)).ok()?)
 }
 
 fn write_settings(data_dir: &Path, changes: &Changes) -> io::Result<()> {

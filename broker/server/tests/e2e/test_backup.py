@@ -56,6 +56,7 @@ def test_a_checkpoint_holds_all_state(source, start):
     assert len(known(copy)) == 3 and known(copy) == known(source)
     assert value(copy, LIMIT) == (77, "change")
     assert_messages(copy)
+    assert "unconfirmed copy" in run(copy, "status")
 
 
 def test_an_archive_holds_all_state_and_merges_it(source, start):
@@ -64,8 +65,9 @@ def test_an_archive_holds_all_state_and_merges_it(source, start):
     assert add(target, "eve", "other").returncode == 0
     assert add(target, "zoe", "x").returncode == 0
     shutil.copytree(source.folder / "data/archives", target.folder / "data/archives")
-    run(target, "data", "backup", "restore", name)
+    assert "skein data confirm" in run(target, "data", "backup", "restore", name, "--include-access")
     again(target, False)
+    assert "unconfirmed copy" in run(target, "status")
     assert known(target) == known(source) | {"user zoe"}
     assert api(target, "GET", USERS)[1]["meta"]["count"] == 2
     assert value(target, LIMIT) == (77, "change")
@@ -90,7 +92,7 @@ def test_a_restore_merges_settings_unless_it_is_told_to_replace_them(broker):
         acl = [{"type": "file", "rules": f"deny all publish {topic}\nallow all"}]
         ok(broker, "PUT", "/configs", {"authorization.sources": acl})
 
-    broker.expect_log("settings_replaced|settings_kept")
+    broker.expect_log("settings_replaced")
     deny("old")
     rule(broker, 'SELECT * FROM "t"', name="old")
     run(broker, "config", "set", LIMIT, "77")
@@ -107,6 +109,8 @@ def test_a_restore_merges_settings_unless_it_is_told_to_replace_them(broker):
     assert (len(history), history[0]["by"]) == (8, "restore")
     assert restore(broker, name, "--replace") == ["old"]
     assert "rule_engine.rules.new" in logged(broker, "settings_replaced")
+    assert broker.client("p").publish("new", "x", 1).code == 0x87
+    restore(broker, name, "--include-access")
     assert broker.client("p").publish("old", "x", 1).code == 0x87
 
 
@@ -134,7 +138,7 @@ def test_an_archive_of_a_single_broker_restores_into_a_node(source, start, tmp_p
         shutil.rmtree(node.folder / "data/store")
     for other in nodes:
         other.expect_log("(?i)node|connection")
-    assert "users" in data(node, 0, "import", "--data-dir", "data", "--from", archive)["restored"]
+    assert "users" in data(node, 0, "import", "--data-dir", "data", "--from", archive, "--confirm")["restored"]
     node.start()
     until(lambda: all(connected(it) == NODES - 1 for it in nodes), "the node is back", 30, 0.1)
     agree(nodes, state)

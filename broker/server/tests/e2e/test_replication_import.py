@@ -136,7 +136,7 @@ def test_archives_of_all_replicas_restore_a_cluster_or_a_single_broker(start, tm
         node.kill()
     for node, file in zip(nodes, archives, strict=True):
         shutil.rmtree(node.folder / "data")
-        data(node, 0, "import", "--data-dir", "data", "--from", file)
+        data(node, 0, "import", "--data-dir", "data", "--from", file, "--confirm")
     # The oldest copy comes first.
     nodes[0].settings["cluster.join_wait"] = "0s"
     wait_until_imported([nodes[0].start()])

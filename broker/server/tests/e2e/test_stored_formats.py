@@ -162,7 +162,7 @@ def test_a_majority_raises_an_old_level_and_a_dead_node_returns_later(start, tmp
 def test_an_archive_is_restored(start, idle, tmp_path, target, archive):
     target.start()
     settings = old_cluster.unpack("0.3.0", tmp_path, target.url)
-    data(idle, 0, "import", "--data-dir", "single", "--from", archive)
+    data(idle, 0, "import", "--data-dir", "single", "--from", archive, "--confirm")
     assert_filled(start(standalone(settings[0], tmp_path)), target)
 
 
@@ -172,7 +172,7 @@ def test_an_archive_with_level_2_records_is_restored(start, idle, tmp_path, targ
     target.start()
     settings = old_cluster.unpack(release, tmp_path, target.url)
     data(idle, 0, "check", "--data-dir", "n0")
-    data(idle, 0, "import", "--data-dir", "single", "--from", archive)
+    data(idle, 0, "import", "--data-dir", "single", "--from", archive, "--confirm")
     node = start(standalone(settings[0], tmp_path))
     assert_filled(node, target)
     assert_level_2_records(node)

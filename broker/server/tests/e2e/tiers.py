@@ -409,6 +409,7 @@ CHANGING_CLUSTERS = (
     "test_access_denials.py::test_another_account_gets_no_session",
     "test_access_filtering.py::test_filtering_holds_through_another_node",
     "test_backup.py::test_an_archive_of_a_single_broker_restores_into_a_node",
+    "test_backup_safety.py::test_copies_form_a_cluster",
     "test_bridge_damage.py::test_a_leader_quarantines",
     "test_cluster.py",
     "test_cluster_",

@@ -255,12 +255,13 @@ pub(crate) async fn schedule_restore(
     };
     let (plan, is_copy) = broker.schedule_restore(restore, is_dry_run).await?;
     message += "\nsessions, retained messages and files: replaced by those of the same name in the archive\n";
-    message += &match &plan {
+    let settings = match &plan {
         Ok(plan) => plan.to_string(),
         Err(reason) => format!(
             "all settings are kept, because those of the archive can't be restored: {reason}"
         ),
     };
+    message += &settings;
     if is_copy {
         message += "\nThe archive is another broker's, so outside systems stay on hold until `skein data confirm`.";
     }

@@ -1,5 +1,5 @@
 import { ArchiveRestore, Download } from "lucide-react";
-import { api, download, url } from "../../api/client";
+import { api, download, type Schemas, url } from "../../api/client";
 import { SLOW, useGet } from "../../api/queries";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
@@ -11,14 +11,23 @@ import { usePaging } from "../../ui/paging";
 import { QueryTable } from "../../ui/Table";
 import { UploadBackup } from "./UploadBackup";
 
-function restore(filename: string) {
+async function restore(filename: string) {
+  const plan = await api.POST("/data/import", { body: { filename, dry_run: true } });
+  const lists = [
+    [t("Settings restored"), plan.settings_restored],
+    [t("Settings kept"), plan.settings_kept],
+    [t("On hold until the copy is confirmed"), plan.unconfirmed_copy ? plan.outside_systems : []],
+  ] as const;
   openForm(t("Restore"), {
     single: true,
     verb: t("Restore"),
-    intro: t(
-      "The next start merges {name} into this node's data. Its sessions with their queues, retained messages, users and settings replace those of the same name. Everything else stays.",
-      { name: filename },
-    ),
+    intro: [
+      t(
+        "The next start merges {name} into this node's data. Its sessions with their queues, retained messages and settings replace those of the same name, except for access control. Everything else stays.",
+        { name: filename },
+      ),
+      ...lists.flatMap(([title, names]) => (names.length > 0 ? [`${title}: ${names.join(", ")}.`] : [])),
+    ].join(" "),
     initial: { discard_newer: false },
     fields: [
       {
@@ -32,13 +41,13 @@ function restore(filename: string) {
   });
 }
 
-const confirmRestore = (filename: string, replace: boolean) =>
+const confirmRestore = ({ filename, replace, include_access }: Schemas["PendingRestore"]) =>
   confirm(
     t("Restore"),
     t("Restore {name} at the next start? Messages and changes acknowledged until then may be lost.", {
       name: filename,
     }),
-    () => api.POST("/data/import", { body: { filename, replace, discard_newer: true } }),
+    () => api.POST("/data/import", { body: { filename, replace, include_access, discard_newer: true } }),
   );
 
 export function Backups() {
@@ -52,7 +61,7 @@ export function Backups() {
       actions={
         <>
           {pending && !pending.discard_newer && (
-            <Command label={t("Confirm restore")} onClick={() => confirmRestore(pending.filename, pending.replace)} />
+            <Command label={t("Confirm restore")} onClick={() => confirmRestore(pending)} />
           )}
           {pending && (
             <Command label={t("Cancel restore")} onClick={() => perform(() => api.DELETE("/data/import"), t("Done"))} />
@@ -78,7 +87,7 @@ export function Backups() {
                 icon={<Download />}
                 onClick={() => perform(() => download(url`/data/files/${filename}`, filename))}
               />
-              <IconCommand label={t("Restore")} icon={<ArchiveRestore />} onClick={() => restore(filename)} />
+              <IconCommand label={t("Restore")} icon={<ArchiveRestore />} onClick={() => perform(() => restore(filename))} />
               <Delete
                 name={filename}
                 run={() => api.DELETE("/data/files/{filename}", { params: { path: { filename } } })}
