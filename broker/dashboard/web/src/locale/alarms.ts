@@ -90,7 +90,10 @@ const texts = (args: Alarm["args"]): Record<Exclude<Schemas["AlarmCode"], "other
     t("Access control overridden"),
     t("Settings lists the values of the file that are not in force."),
   ],
-  copy_unconfirmed: [t("Unconfirmed copy"), t("Outside systems are on hold. If this copy replaces the original broker, run skein data confirm.")],
+  copy_unconfirmed: [
+    t("Unconfirmed copy"),
+    t("Outside systems are on hold. If this copy replaces the original broker, run skein data confirm."),
+  ],
   restore_pending: [t("Restore pending"), t("Confirm or cancel it in Backups on that node.")],
   config_not_applied: [t("Configuration not applied"), args.reason],
   stream_conflict: [t("Declaration not in force"), t("An immutable field differs from the stored one.")],

@@ -87,7 +87,11 @@ export function Backups() {
                 icon={<Download />}
                 onClick={() => perform(() => download(url`/data/files/${filename}`, filename))}
               />
-              <IconCommand label={t("Restore")} icon={<ArchiveRestore />} onClick={() => perform(() => restore(filename))} />
+              <IconCommand
+                label={t("Restore")}
+                icon={<ArchiveRestore />}
+                onClick={() => perform(() => restore(filename))}
+              />
               <Delete
                 name={filename}
                 run={() => api.DELETE("/data/files/{filename}", { params: { path: { filename } } })}
