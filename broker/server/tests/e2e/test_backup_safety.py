@@ -114,7 +114,9 @@ def payloads(office):
 
 def confirm(nodes):
     skein(nodes[0], "data", "confirm")
-    until(lambda: all("broker_ready" in it.log().partition("copy_confirmed")[2] for it in nodes), "all restart", 60, 0.1)
+    until(
+        lambda: all("broker_ready" in it.log().partition("copy_confirmed")[2] for it in nodes), "all restart", 60, 0.1
+    )
 
 
 def test_a_copy_reaches_no_outside_system_until_it_is_confirmed(start, idle, office):

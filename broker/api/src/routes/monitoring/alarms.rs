@@ -67,6 +67,7 @@ enum AlarmCode {
     ConfigNotShared,
     Connector,
     ConnectsFailing,
+    CopyUnconfirmed,
     CrlExpires,
     DeadLetters,
     DeliveriesFailing,

@@ -291,7 +291,7 @@ declare!(confirm_copy: access = Administrator, scope = System, cluster = Broadca
 #[utoipa::path(post, path = "/data/confirm", tag = "Archives", responses((status = 202, body = CopyConfirmed)))]
 pub(crate) async fn confirm_copy(broker: BrokerHandle) -> Result<Response, Problem> {
     let delay = broker.confirm_copy().await?;
-    let delay = delay.ok_or_else(|| Problem::not_found("this broker is no unconfirmed copy"))?;
+    let delay = delay.ok_or_else(|| Problem::not_found("this broker is not an unconfirmed copy"))?;
     let message = "confirmed: the broker restarts, and then connects to outside systems".to_owned();
     let body = Json(CopyConfirmed { message });
     Ok((StatusCode::ACCEPTED, Extension(delay), body).into_response())

@@ -12,7 +12,8 @@ import { QueryTable } from "../../ui/Table";
 import { UploadBackup } from "./UploadBackup";
 
 async function restore(filename: string) {
-  const plan = await api.POST("/data/import", { body: { filename, dry_run: true } });
+  const { data: plan } = await api.POST("/data/import", { body: { filename, dry_run: true } });
+  if (!plan) return;
   const lists = [
     [t("Settings restored"), plan.settings_restored],
     [t("Settings kept"), plan.settings_kept],
