@@ -5,7 +5,7 @@ use crate::{Expiry, Instant, Provenance, Qos, TopicRef, append};
 
 /// Identifies a message's publisher, for No Local and for ordering.
 ///
-/// A session's number, never reused while the process runs. [`PublisherId::BROKER`] stands for the broker
+/// A hash of the client ID. [`PublisherId::BROKER`] stands for the broker
 /// itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PublisherId(pub u64);

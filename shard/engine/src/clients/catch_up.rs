@@ -4,7 +4,7 @@
 //! collects the messages until all backlogs have arrived, and delivers them in the order in which they were published.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use wire_message::{Instant, Message, MessageRef, PublisherId, Qos};
@@ -21,11 +21,10 @@ const RELEASES_PER_TURN_MAX: usize = 1024;
 /// The messages for clean sessions that wait for older ones.
 #[derive(Debug)]
 pub(crate) struct CatchUp {
-    /// With the time to sort by.
-    messages: VecDeque<(Instant, Arc<Message>)>,
+    messages: VecDeque<Arc<Message>>,
     bytes: usize,
-    /// The latest such time of each publisher, so that an adjusted clock does not reorder its messages.
-    latest: BTreeMap<PublisherId, Instant>,
+    /// Those of which a message has been collected.
+    publishers: BTreeSet<PublisherId>,
     phase: Phase,
 }
 
@@ -51,7 +50,7 @@ impl Default for CatchUp {
         Self {
             messages: VecDeque::new(),
             bytes: 0,
-            latest: BTreeMap::new(),
+            publishers: BTreeSet::new(),
             phase: Phase::Releasing { added: 0 },
         }
     }
@@ -95,21 +94,22 @@ impl CatchUp {
     }
 
     fn begin_releasing(&mut self) {
-        self.messages.make_contiguous().sort_by_key(|it| it.0);
+        self.messages
+            .make_contiguous()
+            .sort_by_key(|it| it.received_at());
         self.phase = Phase::Releasing { added: 0 };
     }
 
     /// Whether a message must wait. No backlog has QoS 0, so that waits only behind its publisher's earlier messages.
     pub(crate) fn holds(&self, message: &MessageRef<'_>) -> bool {
-        message.qos != Qos::AtMostOnce || self.latest.contains_key(&message.publisher)
+        message.qos != Qos::AtMostOnce || self.publishers.contains(&message.publisher)
     }
 
     pub(crate) fn push(&mut self, message: Arc<Message>) {
         let published_at = message.received_at();
-        let latest = self.latest.entry(message.publisher()).or_default();
-        *latest = published_at.max(*latest);
+        self.publishers.insert(message.publisher());
         self.bytes += message.cost_bytes();
-        self.messages.push_back((*latest, message));
+        self.messages.push_back(message);
         match &mut self.phase {
             Phase::Releasing { added } => *added += 1,
             Phase::Collecting { .. } if self.bytes >= COLLECTED_BYTES_MAX => self.begin_releasing(),
@@ -132,7 +132,7 @@ impl CatchUp {
         };
         let count = RELEASES_PER_TURN_MAX + core::mem::take(added);
         let due = self.messages.drain(..count.min(self.messages.len()));
-        let due: Vec<_> = due.map(|(_, message)| message).collect();
+        let due: Vec<_> = due.collect();
         self.bytes -= due.iter().map(|it| it.cost_bytes()).sum::<usize>();
         due
     }
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn backlogs_are_merged_once_a_tick_has_brought_no_older_message() {
         let mut catch_up = collecting();
-        catch_up.push(message(2, 30, b"c"));
+        catch_up.push(message(1, 30, b"c"));
         catch_up.handle_rejoin(at(1100));
         catch_up.tick(true, at(1200));
         catch_up.push(message(1, 10, b"a"));
@@ -207,10 +207,10 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_stays_out_of_service_delivers_at_the_deadline_and_ignores_a_clock_step() {
+    fn a_node_that_stays_out_of_service_delivers_at_the_deadline() {
         let mut catch_up = collecting();
         catch_up.push(message(1, 20, b"a"));
-        catch_up.push(message(1, 19, b"b"));
+        catch_up.push(message(1, 20, b"b"));
         catch_up.tick(false, at(4999));
         assert_eq!(released(&mut catch_up), b"");
         catch_up.tick(false, at(5000));
