@@ -52,14 +52,13 @@ def test_a_preview_predicts_a_mass_revocation_which_raises_an_alarm(broker):
     seen = {"clients": 2, "subscriptions": 1101}
     source = {"type": "built_in_database"}
     assert preview(broker, source={"settings": source}) == seen | {"affected_clients": 2, "revoked_subscriptions": 1101}
-    ok(broker, "POST", SOURCES, source | {"enable": False})
-    ok(broker, "POST", f"{SOURCES}/built_in_database/rules/all", allow("kept/#"))
-    enable = {"id": "built_in_database", "settings": {"enable": True}}
+    ok(broker, "POST", f"{SOURCES}/built_in_database/rules/all?staged=true", allow("kept/#"))
+    enable = {"settings": source}
     assert preview(broker, source=enable) == seen | {"affected_clients": 1, "revoked_subscriptions": 1100}
     assert preview(broker, source=enable, no_match="allow") == seen
     assert preview(broker, source=enable, rules=[allow("#")]) == seen
     assert api(broker, "POST", "/authorization/preview", {"no_match": "perhaps"})[0] == 400
-    ok(broker, "PUT", f"{SOURCES}/built_in_database", {"enable": True})
+    ok(broker, "POST", SOURCES, source)
     wait_for_alarm(broker, "subscriptions_revoked")
     until(lambda: preview(broker)["subscriptions"] == 1, "the others are revoked", pause=0.1)
     assert preview(broker, clear_rules=True)["revoked_subscriptions"] == 1
@@ -169,7 +168,7 @@ def test_settings_are_described_and_pending_values_can_be_discarded(broker):
     key = "api.max_request_size"
     keys = {row["key"]: row for row in ok(broker, "GET", "/config/schema")}
     assert keys[key]["type"] == "bytes" and keys[key]["needs_restart"] and keys[key]["description"]
-    assert sorted(keys["authorization.no_match"]["values"]) == ["allow", "deny"]
+    assert sorted(keys["authorization.no_match"]["values"]) == ["allow", "auto", "deny"]
     ok(broker, "PUT", "/configs", {key: "8MB"})
     [row] = ok(broker, "GET", "/config/pending")
     assert (row["key"], row["current"]["value"], row["pending"]["value"]) == (key, "4MB", "8MB")

@@ -420,20 +420,19 @@ def test_a_node_gives_its_clients_away(nodes):
             pass
 
 
-def test_a_node_that_reaches_no_seed_serves_only_clean_sessions(start, tmp_path, idle):
+def test_a_node_that_reaches_no_seed_admits_no_client(start, tmp_path, idle):
     key = tmp_path / "cluster.key"
     assert idle.cli("cluster", "keygen", str(key)).returncode == 0
     assert idle.cli("cluster", "keygen", str(key)).returncode == 2, "a key is never overwritten"
     port = free_port()
     settings = {"cluster.key_file": str(key), "cluster.bind": f"127.0.0.1:{port}", "cluster.seeds": f"127.0.0.9:{port}"}
-    broker = start(settings | {"cluster.join_wait": "200ms", "cluster.session_wait": "3s"}, ready=False)
-    until(lambda: "broker_ready" in broker.log(), "the wait for the cluster is over")
+    broker = start(settings | {"cluster.join_wait": "1ms"}, ready=False)
+    until(lambda: "cluster_awaited" in broker.log(), "it waits for the cluster")
+    broker.expect_log("denied|refused")
     assert not broker.ready()
-    broker.dial().connect("stored", code=0x88, **kept())
-    client = broker.client("c")
-    client.subscribe(("a/+", 1))
-    client.publish("a/b", "x")
-    assert client.message().payload == b"x"
+    for _ in range(20):
+        broker.dial().connect("clean", code=0x88)
+        assert "broker_ready" not in broker.log()
     assert status(broker)["nodes"] == []
 
 

@@ -94,7 +94,6 @@ def test_an_empty_attribute_of_a_token_needs_the_key_and_is_never_the_tenant(sta
     secret = "s" * 32
     authenticator = {"mechanism": "jwt", "secret": secret, "allow_mountpoint_attrs": is_allowed}
     broker = start({"authentication": [authenticator], "tenants.attribute": "tenant"})
-    broker.expect_log("jwt_audience_unchecked")
     broker.expect_log("tenants_not_isolated")
 
     def encoded(data):

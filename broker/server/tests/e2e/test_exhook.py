@@ -185,25 +185,19 @@ def test_a_user_name_that_is_only_claimed_earns_no_rights(broker, provider):
     assert [it.clientinfo.anonymous for it in server.got("OnClientAuthorize")] == [False, True]
 
 
-def test_a_dead_server_denies_also_after_a_restart_until_it_is_back(start, provider):
+def test_a_dead_server_refuses_also_after_a_restart_until_it_is_back(start, provider):
     server = provider(
         ["client.authenticate", "client.authorize"],
         OnClientAuthenticate=lambda it, _: proto.Valued(type=2, bool_result=it.clientinfo.password == "right"),
         OnClientAuthorize=lambda it, _: proto.Valued(bool_result=it.topic == "open"),
     )
     broker = start({"exhook.servers": [server.settings()]})
-    broker.expect_log("config_warning")
-    assert "refuse_publish_on_failure" in broker.log()
-    until(
-        lambda: ok(broker, "GET", "/authorization/check?action=publish&topic=t")["result"] == "ask",
-        "the hooks are in force",
-    )
     broker.dial().connect("c", 0x87, user="u", password="wrong")
     assert broker.client("c", user="u", password="right").subscribe("open", "closed").codes == [0, 0x87]
     server.stop()
     assert broker.terminate() == 0
     broker.start()
-    broker.dial().connect("c", 0x87, user="u", password="right")
+    broker.dial().connect("c", 0x88, user="u", password="right")
     until(lambda: "exhook:s" in alarms(broker), "an alarm is raised", 30, 0.1)
     assert "cannot connect" in status(broker)["reason"]
     ok(broker, "PUT", "/exhooks/s", ok(broker, "GET", "/exhooks/s") | {"failed_action": "ignore"})
@@ -219,14 +213,12 @@ def test_a_message_is_delivered_or_not_acknowledged_while_its_server_is_down(bro
         ok(broker, "POST", "/exhooks", server.settings(name))
     reader, publisher = subscriber(broker), broker.client("p", wire.V311)
     servers["b"].stop()
-    publisher.publish("t", "x", 1)
-    assert reader.message().payload == b"xa"
-    until(lambda: "exhook_unfiltered:b" in alarms(broker), "an alarm is raised", 30, 0.1)
-    assert "exhook_unfiltered:a" not in alarms(broker)
     ok(broker, "PUT", "/exhooks/b", servers["b"].settings("b", failed_action="ignore"))
     publisher.publish("t", "x", 1)
     assert reader.message().payload == b"xac"
-    ok(broker, "PUT", "/exhooks/b", servers["b"].settings("b", refuse_publish_on_failure=True))
+    until(lambda: "exhook_unfiltered:b" in alarms(broker), "an alarm is raised", 30, 0.1)
+    assert "exhook_unfiltered:a" not in alarms(broker)
+    ok(broker, "PUT", "/exhooks/b", servers["b"].settings("b"))
     publisher.send(wire.publish("t", "x", 1, 9, version=wire.V311))
     publisher.expect_closed()
     reader.quiet()
@@ -239,9 +231,17 @@ def test_a_message_is_not_acknowledged_while_its_authorization_server_is_down(br
     until(lambda: new.publish("denied", "x", 1).code == 0x87, "the hook is in force")
     old.publish("denied", "x", 1)
     server.stop()
-    assert new.publish("t", "x", 1).code == 0x87
+    assert new.publish("t", "x", 1).code == 0x83
     old.send(wire.publish("t", "x", 1, 9, version=wire.V311))
     old.expect_closed()
+
+
+def test_an_ignored_failure_or_an_invalid_answer_is_no_denial(start, provider):
+    answers = {"empty": proto.Valued(type="STOP_AND_RETURN"), "unknown": proto.Valued(type=7, bool_result=True)}
+    server = provider(["client.authorize"], OnClientAuthorize=lambda it, _: answers.get(it.topic, proto.Valued(type="IGNORE")))
+    broker = start({"authorization.no_match": "deny"})
+    ok(broker, "POST", "/exhooks", server.settings(failed_action="ignore"))
+    assert broker.client("c").subscribe("empty", "unknown", "other").codes == [0x83, 0x83, 0x87]
 
 
 def test_a_silent_server_delays_only_the_packets_that_wait_for_it(broker, provider):
@@ -254,7 +254,7 @@ def test_a_silent_server_delays_only_the_packets_that_wait_for_it(broker, provid
         return proto.Valued(type="IGNORE")
 
     server = provider({"message.publish": ["slow"]}, OnMessagePublish=answer)
-    ok(broker, "POST", "/exhooks", server.settings(request_timeout="1m", refuse_publish_on_failure=True))
+    ok(broker, "POST", "/exhooks", server.settings(request_timeout="1m"))
     reader, waiting, other = subscriber(broker), broker.client("waiting"), broker.client("other")
     assert other.publish("slow", "error", 1).code == 0x83
     waiting.publish("slow", "first")
@@ -265,8 +265,8 @@ def test_a_silent_server_delays_only_the_packets_that_wait_for_it(broker, provid
     release.set()
     assert reader.payloads(2) == [b"first", b"second"]
     release.clear()
-    for refuses, code in [(True, 0x83), (False, 0)]:
-        ok(broker, "PUT", "/exhooks/s", server.settings(request_timeout="300ms", refuse_publish_on_failure=refuses))
+    for action, code in [("deny", 0x83), ("ignore", 0)]:
+        ok(broker, "PUT", "/exhooks/s", server.settings(request_timeout="300ms", failed_action=action))
         assert other.publish("slow", "late", 1).code == code
     assert ok(broker, "GET", "/exhooks/s")["metrics"]["failed"] == 1
     release.set()
@@ -281,7 +281,7 @@ def test_calls_go_on_and_are_not_repeated_while_a_server_rotates_its_connections
         return append(b"!")(request, context)
 
     server = provider(["message.publish"], options=[("grpc.max_connection_age_ms", 700)], OnMessagePublish=answer)
-    ok(broker, "POST", "/exhooks", server.settings(request_timeout="1m", refuse_publish_on_failure=True))
+    ok(broker, "POST", "/exhooks", server.settings(request_timeout="1m"))
     reader, waiting, other = subscriber(broker, "slow"), broker.client("waiting"), broker.client("other")
     waiting.publish("slow", "x")
     until(lambda: server.got("OnMessagePublish"), "a call keeps its connection open")

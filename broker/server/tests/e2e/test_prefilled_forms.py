@@ -49,7 +49,6 @@ def test_http(broker):
 
 
 def test_client_information_jwt_and_an_acl_file(broker):
-    broker.expect_log("jwt_audience_unchecked")
     secret = "s" * 32
     save_form(broker, "authenticators", "cinfo")
     save_form(broker, "authenticators", "jwt", {"secret": secret})

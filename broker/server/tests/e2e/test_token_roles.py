@@ -78,8 +78,6 @@ def test_the_recipe_of_each_provider(issuer, start, provider):
     recipe, count = re.subn('endpoint = ".*"', f'endpoint = "{issuer.url}"', example(provider))
     assert count == 1
     broker, claims = start(text=example("ACL rules") + recipe), PROVIDERS[provider]
-    if provider == "Amazon Cognito":
-        broker.expect_log("jwt_audience_unchecked")
     for roles, expected in [
         (["a", "operator"], ["plant/#", "teams/a/#"]),
         (["a"], ["teams/a/#"]),

@@ -401,6 +401,7 @@ STABLE_CLUSTERS = (
     "test_workers.py::test_in_a_cluster",
     "test_origins.py::test_in_a_cluster",
     "test_tls_defaults.py::test_no_change_ends_mutual_tls_in_a_cluster",
+    "test_unavailable.py::test_in_a_cluster",
 )
 
 # The other cluster tests. They wait for a failover, or for the balancer, whose pace follows the failover timeout.
