@@ -64,7 +64,11 @@ export function Authorization() {
       }
     >
       {!!list.data?.sources.length && !list.data.sources.some(({ enable }) => enable) && (
-        <Banner tone="warn">{t("All ACL sources are disabled. Clients can neither publish nor subscribe, unless the default decision is Allow.")}</Banner>
+        <Banner tone="warn">
+          {t(
+            "All ACL sources are disabled. Clients can neither publish nor subscribe, unless the default decision is Allow.",
+          )}
+        </Banner>
       )}
       {list.data?.sources.some(trustsClientId) && <ClientIdWarning />}
       {!!list.data?.sources.length && <Totals />}
@@ -77,7 +81,9 @@ export function Authorization() {
               backends={aclSources()}
 
               counters={{ allow: t("Allowed"), deny: t("Denied"), nomatch: t("No match") }}
-              empty={t("There is no ACL source, so every client may publish and subscribe to every topic, unless the default decision is Deny.")}
+              empty={t(
+                "There is no ACL source, so every client may publish and subscribe to every topic, unless the default decision is Deny.",
+              )}
               link={(entry) => entry.type === "built_in_database" && <Link to="/acl">{t("Rules")}</Link>}
             />
           )}

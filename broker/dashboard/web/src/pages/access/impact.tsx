@@ -159,7 +159,9 @@ export const sourceChain = (entries: Entries = []): ChainKind => ({
     "source",
     entries,
     t("This is the first ACL source. What no rule matches is denied at once, unless the default decision is Allow."),
-    t("No ACL source is left. Every client may then publish and subscribe to every topic, unless the default decision is Deny."),
+    t(
+      "No ACL source is left. Every client may then publish and subscribe to every topic, unless the default decision is Deny.",
+    ),
     t("All ACL sources are disabled. Clients can neither publish nor subscribe, unless the default decision is Allow."),
   ),
 });

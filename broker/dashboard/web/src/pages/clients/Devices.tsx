@@ -62,7 +62,8 @@ async function readPage({ limit, cursor, ...filters }: Selection, signal: AbortS
 function MissingAcl() {
   const sources = useGet("/authorization/sources").data?.sources;
   const noMatch = useGet("/authorization/settings").data?.no_match;
-  const isOpen = noMatch === "allow" ? sources?.every(({ enable }) => !enable) : noMatch === "auto" && sources?.length === 0;
+  const isOpen =
+    noMatch === "allow" ? sources?.every(({ enable }) => !enable) : noMatch === "auto" && sources?.length === 0;
   if (!isOpen) return null;
   return (
     <Banner tone="warn">
