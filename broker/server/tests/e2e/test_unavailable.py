@@ -10,7 +10,7 @@ import pytest
 
 import wire
 from backends import Http
-from bridges import ok
+from bridges import OPEN_ACCESS, ok
 from broker import DEADLINE, HOST, free_port, until
 from replicated import PERSISTENT, SMALL, collect, form, store_session
 
@@ -88,7 +88,7 @@ def publish_code(node):
 
 
 def configure(nodes, values, is_in_force):
-    ok(nodes[0], "PUT", "/configs?confirm=true", values)
+    ok(nodes[0], "PUT", "/configs", values, OPEN_ACCESS)
     for node in nodes:
         until(lambda node=node: is_in_force(node), f"{values} is in force", pause=0.1)
 
