@@ -112,13 +112,11 @@ impl Control {
         settings: ControlSettings,
         mailboxes: Mailboxes,
     ) -> Result<Self, StartError> {
-        let listener = match settings.api {
-            Some(address) => {
-                let bound = TcpListener::bind(address).await;
-                Some(bound.map_err(|source| StartError::Bind { address, source })?)
-            }
-            None => None,
-        };
+        let mut listener = None;
+        if let Some(address) = settings.api {
+            let bound = TcpListener::bind(address).await;
+            listener = Some(bound.map_err(|source| StartError::Bind { address, source })?);
+        }
         let shards = mailboxes.shards;
         let authorizer =
             ExternalAuthorizer::new(mailboxes.to_shards.clone(), settings.auth.timeout);

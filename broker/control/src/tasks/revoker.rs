@@ -27,11 +27,11 @@ pub(crate) fn start(shared: &Arc<Shared>) {
     });
 }
 
-async fn apply(shared: &Shared, shard: ShardId, users: &Arc<RevokedUsers>) {
+async fn apply(shared: &Shared, id: ShardId, users: &Arc<RevokedUsers>) {
     let mut next = Some(0);
     while let Some(from) = next {
         let query = AdminQuery::Revoke(Arc::clone(users), from);
-        match shared.dispatcher.query_shard(shard, query).await {
+        match shared.dispatcher.query_shard(id, query).await {
             Some(AdminReply::Revoked(rest)) => next = rest,
             Some(_) | None => tokio::time::sleep(RETRY).await,
         }

@@ -22,6 +22,15 @@ test("a client ID with markup stays text, and the client can be kicked", async (
   await expect.poll(() => client.connected).toBe(false);
 });
 
+test("a client is disconnected and keeps its session", async ({ page, broker }) => {
+  const client = await broker.connect({ clientId: "a/b", ...PERSISTENT });
+  await open(page, broker, "/clients");
+  await button(page, "Disconnect").click();
+  await answer(page, "Disconnect", "queued messages stay");
+  await expect.poll(() => client.connected).toBe(false);
+  expect((await broker.api("GET", "/clients/a%2Fb")).connected).toBe(false);
+});
+
 test("the MQTT client receives what it publishes", async ({ page, broker }) => {
   await setUp(page, broker);
   await page.goto(`${broker.url}/mqtt-client`);

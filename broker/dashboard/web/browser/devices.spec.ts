@@ -59,6 +59,11 @@ test("devices are removed by prefix and one by one, after a preview", async ({ p
   await answer(page, "Remove", "a1, a2", "Cancel");
   expect((await broker.api("GET", "/devices")).data).toHaveLength(4);
   await button(page, "Preview").click();
+  await expect(page.getByText("a1, a2")).toBeVisible();
+  await broker.api("POST", "/devices", { ids: ["a3"] });
+  await answer(page, "Remove", "a1, a2");
+  await expect(form).toContainText("Someone else has changed this");
+  await button(page, "Preview").click();
   await answer(page, "Remove", "Retained messages1");
   await expect(names).toHaveText(["b1", "b2"]);
   expect((await broker.api("GET", "/mqtt/retainer/messages?topic=d/%23")).data).toEqual([]);

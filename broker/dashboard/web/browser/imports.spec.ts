@@ -58,21 +58,22 @@ test("bans and ACL rules are imported after a preview", async ({ page, broker })
   await expect(page.getByRole("cell", { name: "secret" })).toBeVisible();
 });
 
-test("deleting a user disconnects its clients unless that is declined", async ({ page, broker }) => {
+test("deleting a user disconnects its clients, and ends their sessions on request", async ({ page, broker }) => {
   await broker.api("POST", "/authentication", DATABASE);
   const connect = async (username: string) => {
     await broker.api("POST", USERS, { user_id: username, password: "pw" });
-    return broker.connect({ username, password: "pw" });
+    const session = { clientId: username, clean: false, properties: { sessionExpiryInterval: 3600 } };
+    return broker.connect({ username, password: "pw", ...session });
   };
   const [kept, stolen] = [await connect("kept"), await connect("stolen")];
   await open(page, broker, "/authentication/users");
   for (const name of ["kept", "stolen"]) {
     const row = page.getByRole("row", { name });
     await row.getByRole("button", { name: "Delete" }).click();
-    if (name === "kept") await page.getByRole("switch", { name: "Disconnect its clients" }).press("Space");
+    if (name === "stolen") await page.getByRole("switch", { name: "Also end the sessions" }).press("Space");
     await answer(page, "Delete", name);
     await expect(row).toHaveCount(0);
   }
-  await expect.poll(() => stolen.connected).toBe(false);
-  await kept.publishAsync("still", "here", { qos: 1 });
+  await expect.poll(() => kept.connected || stolen.connected).toBe(false);
+  expect((await broker.api("GET", "/clients")).data).toMatchObject([{ clientid: "kept" }]);
 });

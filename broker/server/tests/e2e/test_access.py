@@ -297,6 +297,19 @@ def test_an_attribute_places_a_client_and_counts_for_its_tenant(start, tmp_path)
     client("acme-2", "north")
 
 
+def test_a_user_that_a_file_drops_or_demotes_is_disconnected_without_a_forbidden_will(start, tmp_path):
+    files = Files(start, tmp_path, "allow all publish open\nallow all subscribe #\ndeny all\n")
+    watcher = files.client("alice")
+    watcher.subscribe(("#", 0))
+    revoked = [files.client("bob"), *(files.client("op", will=wire.Will(it)) for it in ("secret", "open"))]
+    files.users.write_text("alice:$plain$new\nop:$plain$x\n")
+    files.reload()
+    for client in revoked:
+        client.expect_disconnect(ADMINISTRATIVE_ACTION)
+    assert watcher.message().topic == "open"
+    watcher.quiet()
+
+
 def test_a_token_opens_brings_rules_and_ends(start, tmp_path, at_most):
     secret = b"thirty-two bytes or more of chance"
     (tmp_path / "secret").write_bytes(secret + b"\n")

@@ -1,5 +1,6 @@
 """Users, bans and rules of operators, which all nodes of a cluster have alike."""
 
+import itertools
 import shutil
 import signal
 
@@ -7,7 +8,7 @@ import pytest
 
 import wire
 from broker import until
-from replicated import start_all
+from replicated import PERSISTENT, connect, start_all
 from test_api import api, run
 from test_cluster import NODES, connected, form
 from test_managed import ADMINISTRATIVE_ACTION, BAD_USER_NAME_OR_PASSWORD, BANNED, USERS, add
@@ -104,6 +105,39 @@ def test_who_is_banned_on_one_node_is_gone_from_all(nodes):
         until(lambda: connack(broker, **EVE) == 0, "the ban is over", pause=0.1)
 
 
+def test_a_right_that_is_taken_away_ends_on_every_node(nodes):
+    names = ["deleted", "demoted", "ended", "imported", "spared"]
+    records = [{"user_id": name, "password": "x", "is_superuser": True} for name in names]
+    import_users = USERS.replace("/users", "/import_users")
+    assert api(nodes[0], "POST", import_users, records)[0] == 200
+    agree(nodes, {f"user {name}" for name in [*names, "eve"]})
+
+    def log_in(name):
+        login = {"user": name, "password": b"x", **PERSISTENT}
+        return [connect(node, f"{name}{index}", **login) for index, node in enumerate(nodes)]
+
+    clients = {name: log_in(name) for name in names}
+    assert all(granted(client, "secret") for client in clients["demoted"])
+    assert api(nodes[0], "PUT", f"{USERS}/spared", {"password": "new"})[0] == 200
+    assert api(nodes[0], "PUT", f"{USERS}/demoted", {"is_superuser": False})[0] == 200
+    assert api(nodes[1], "POST", import_users, [{"user_id": "imported", "password": "x"}])[0] == 200
+    run(nodes[2], "users", "delete", "deleted")
+    run(nodes[2], "users", "delete", "ended", "--disconnect")
+    spared = clients.pop("spared")
+    for client in itertools.chain(*clients.values()):
+        client.expect_disconnect(ADMINISTRATIVE_ACTION)
+    spared[0].publish("secret", b"forbidden", qos=1)
+    for client in log_in("demoted"):
+        assert client.resumed
+        client.quiet()
+    for index, client in enumerate(spared):
+        client.quiet()
+        run(nodes[0], "clients", "disconnect", f"spared{index}")
+        client.expect_disconnect(ADMINISTRATIVE_ACTION)
+    sessions = {row["clientid"] for row in api(nodes[1], "GET", "/clients")[1]["data"]}
+    assert sessions == {f"{name}{index}" for name in names if name != "ended" for index in range(NODES)}
+
+
 def test_rules_of_one_node_hold_on_all(nodes):
     """Also for subscriptions that are there."""
     clients = [broker.client(f"c{number}", **EVE) for number, broker in enumerate(nodes)]
@@ -145,13 +179,18 @@ def test_a_node_that_was_down_learns_what_has_changed(nodes):
 def test_a_node_that_stood_still_learns_it_with_its_clients(nodes):
     """Taken for dead and back as the same process."""
     one, _, still = nodes
-    client = still.client("c", **EVE)
+    assert add(still, "gone", "x").returncode == add(still, "root", "x", "--superuser").returncode == 0
+    clients = [still.client(name, user=name, password=b"x") for name in ("eve", "gone", "root")]
+    agree(nodes, {"user eve", "user gone", "user root"})
     still.process.send_signal(signal.SIGSTOP)
     until(lambda: connected(one) == NODES - 2, "it is taken for dead", 40)
     ban(one, "eve", "loud")
+    run(one, "users", "delete", "gone")
+    assert api(one, "PUT", f"{USERS}/root", {"is_superuser": False})[0] == 200
     still.process.send_signal(signal.SIGCONT)
-    client.expect_disconnect(ADMINISTRATIVE_ACTION, 40)
-    agree(nodes, {"user eve", "ban eve loud"})
+    for client in clients:
+        client.expect_disconnect(ADMINISTRATIVE_ACTION, 40)
+    agree(nodes, {"user eve", "user root", "ban eve loud"})
 
 
 def test_the_last_change_holds_whoever_made_it(nodes):

@@ -37,6 +37,7 @@ def test_devices_outlive_a_lost_node_and_an_incomplete_removal_is_repeated(start
         will = wire.Will(f"d/{name}", qos=1, retain=True)
         client = connect(nodes[index % 3], name, user=name, password=device["password"].encode(), will=will)
         client.publish(f"d/{name}", b"on", qos=1, retain=True)
+        client.publish("$delayed/600/reports", qos=1)
         if name.startswith("b"):
             client.disconnect()
     watcher = connect(nodes[1], "watcher", props={}, user="watcher", password=password.encode())
@@ -46,6 +47,9 @@ def test_devices_outlive_a_lost_node_and_an_incomplete_removal_is_repeated(start
 
     answer = api(nodes[0], "POST", REMOVE, {"prefix": "a", "retained": "d/${clientid}"})
     assert [answer.get(it) for it in ("devices", "sessions", "connected", "retained_messages")] == [10] * 4, answer
+    assert answer["delayed_messages"] == len(column(nodes[2], "/mqtt/delayed/messages", "topic")) == 10
+    for node in nodes:
+        assert api(node, "POST", f"{REMOVE}?dry_run=true", {"ids": ["b0", "typo"]})["unknown"] == ["typo"]
     for node in nodes:
         until(lambda node=node: len(column(node, "/mqtt/retainer/messages", "topic")) == 10, "they are deleted")
         api(node, "POST", "/publish", {"topic": "d/last", "payload": "no will came first", "qos": 1})

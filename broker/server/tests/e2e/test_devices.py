@@ -2,6 +2,7 @@
 
 import csv
 import json
+import re
 import signal
 
 import pytest
@@ -231,6 +232,10 @@ def retained(broker):
     return sorted(it["topic"] for it in api(broker, "GET", "/mqtt/retainer/messages")[1]["data"])
 
 
+def delayed(broker):
+    return sorted(it["topic"] for it in api(broker, "GET", "/mqtt/delayed/messages")[1]["data"])
+
+
 def sessions(broker):
     return sorted(it["clientid"] for it in api(broker, "GET", "/clients")[1]["data"])
 
@@ -258,6 +263,9 @@ def test_removed_devices_leave_nothing_to_the_next_owner(broker):
     clients = {name: with_state(broker, login, f"d/{name}", 600 * (name != "a")) for name, login in logins.items()}
     leave(broker, clients["a-off"], "a-off")
     service.publish("d/a-off/commands", b"for the first owner", qos=1)
+    clients["a"].publish("$delayed/600/reports", qos=1)
+    for topic in "d/a-off/commands", "d/b/relay/a", "d/all":
+        service.publish(f"$delayed/600/{topic}", qos=1)
     service.subscribe(("d/+/status", 0))
     assert service.payloads(3) == [b"on"] * 3
     rules = [{"topic": "x", "action": "all", "permission": "deny"}]
@@ -268,7 +276,7 @@ def test_removed_devices_leave_nothing_to_the_next_owner(broker):
     command = ("devices", "remove", "--prefix", "a", "--retained", "d/${clientid}/#", "--json")
     preview = broker.cli(*command, "--config", str(broker.config_file()))
     expected = {"devices": 2, "names": ["a", "a-off"], "credentials": 2, "sessions": 2, "connected": 1}
-    expected |= {"queued_messages": 1, "acl_rules": 3, "retained_messages": 2}
+    expected |= {"queued_messages": 1, "acl_rules": 3, "retained_messages": 2, "delayed_messages": 2, "unknown": []}
     assert (preview.returncode, json.loads(preview.stdout)) == (1, expected) and "--yes" in preview.stderr
     assert json.loads(run(broker, *command, "--yes")) == expected
     clients["a"].expect_disconnect(ADMINISTRATIVE_ACTION)
@@ -279,6 +287,7 @@ def test_removed_devices_leave_nothing_to_the_next_owner(broker):
     broker.kill()
     broker.start()
     assert (listed(broker), sessions(broker), retained(broker)) == (["b"], ["b"], ["d/b/status"])
+    assert delayed(broker) == ["d/all", "d/b/relay/a"]
     assert [it["username"] for it in api(broker, "GET", f"{RULES}/users")[1]["data"]] == ["b"]
     assert api(broker, "GET", f"{RULES}/clients")[1]["data"] == []
     assert connack(broker, logins["a"]) == BANNED
@@ -306,9 +315,47 @@ def test_an_id_that_is_not_enrolled_is_only_a_client_id(broker):
     assert [(it["as"], it["who"]) for it in api(broker, "GET", "/banned")[1]["data"]] == [("clientid", "gateway")]
     assert len(api(broker, "GET", f"{RULES}/users")[1]["data"]) == 1
     assert run(broker, "devices", "remove", "--prefix", "none", "--yes").endswith("No device matches.\n")
-    assert spared.publish("left", b"x", qos=1, retain=True).code < 0x80
-    said = run(broker, "devices", "remove", "--prefix", "none", "--retained", "left", "--yes")
-    assert said.endswith("The retained messages are deleted.\n")
+
+
+def test_an_unknown_id_is_named_and_banned_only_on_request(broker):
+    def banned():
+        return {it["who"] for it in api(broker, "GET", "/banned")[1]["data"]}
+
+    enrol(broker, "m1", "m2")
+    ran = broker.cli("devices", "remove", "m1", "m2, m3", "--yes", "--config", str(broker.config_file()))
+    assert ran.returncode == 1 and "Unknown ID:         m2, m3\n" in ran.stdout, ran
+    assert (listed(broker), banned()) == (["m2"], {"m1"})
+    run(broker, "devices", "remove", "m1", "m4", "--ban-unknown", "--yes")
+    assert banned() == {"m1", "m4"}
+
+
+def test_a_removal_is_bound_to_its_preview(broker):
+    def remove(*options):
+        return broker.cli("devices", "remove", "--config", str(broker.config_file()), "--prefix", *options)
+
+    def confirmation():
+        return re.search(r"--yes --if-match \w+", remove("a").stderr)[0].split()
+
+    enrol(broker, "a1")
+    first = confirmation()
+    assert remove("a", "--retained", "${clientid}", *first).returncode == 1
+    enrol(broker, "a2")
+    assert "has changed" in remove("a", *first).stderr
+    second = confirmation()
+    enrol(broker, "b1")
+    assert listed(broker) == ["a1", "a2", "b1"]
+    assert remove("a", *second).returncode == 0
+    assert listed(broker) == ["b1"]
+
+
+@pytest.mark.config({"authentication": [{"backend": "built_in_database"}]})
+def test_the_sessions_of_a_deleted_user_can_be_ended_later(broker):
+    client = broker.client("c", **ordinary_user(broker, "ann"), **PERSISTENT)
+    run(broker, "users", "delete", "ann")
+    client.expect_disconnect(ADMINISTRATIVE_ACTION)
+    assert sessions(broker) == ["c"]
+    run(broker, "users", "delete", "ann", "--disconnect")
+    assert sessions(broker) == []
 
 
 def test_a_removal_stays_within_its_tenant_and_keeps_wills_if_it_cannot_ban(start):
@@ -317,12 +364,15 @@ def test_a_removal_stays_within_its_tenant_and_keeps_wills_if_it_cannot_ban(star
     broker = start(settings | {"authentication": [{"backend": "built_in_database"}]})
     logins = {name: ordinary_user(broker, name) | {"client_id": "d"} for name in "abc"}
     clients = {name: with_state(broker, login, "d") for name, login in logins.items()}
+    for client in clients.values():
+        client.publish("$delayed/600/later", qos=1)
+    api(broker, "POST", "/publish", {"topic": "$delayed/600/tenants/a/d/commands", "payload": "x", "qos": 1})
     assert api(broker, "POST", REMOVE, {"ids": ["tenant:a:d"], "retained": "#"})[0] == 400
     run(broker, "devices", "remove", "tenant:a:d", "--retained", "+/+/${clientid}/#", "--yes")
     assert len(retained(broker)) == 3
     run(broker, "devices", "remove", "tenant:a:d", "--retained", "${clientid}/#", "--yes")
     run(broker, "devices", "remove", "--tenant", "b", "--retained", "#", "--yes")
-    assert retained(broker) == ["tenants/c/d/status"]
+    assert (retained(broker), delayed(broker)) == (["tenants/c/d/status"], ["tenants/c/later"])
     run(broker, "bans", "delete", "client", "tenant:a:d")
     run(broker, "bans", "delete", "clients", "tenant:b:(?s).*")
     assert connack(broker, logins["a"]) == connack(broker, ordinary_user(broker, "b") | {"client_id": "d"}) == 0
@@ -349,6 +399,7 @@ def test_a_removal_spans_batches_and_refuses_unclear_selections(broker):
         ({"ids": ["#"]}, "topic level"),
         ({"tenant": "acme"}, "by ID or prefix"),
         ({"prefix": "m", "retained": "d/${id}/#"}, "placeholders"),
+        ({"ids": ["m0"], "retained": "d/+/config"}, "other devices"),
         ({"prefix": "m", "retained": "#/${clientid}"}, "`retained`"),
     ]:
         status, answer = api(broker, "POST", REMOVE, body)

@@ -183,6 +183,25 @@ def test_a_coap_observer_outlives_wrong_credentials_and_hears_of_a_takeover(star
     assert (code(last), last[4:]) == ("5.03", observe[4:6])
 
 
+def test_the_gateways_disconnect_a_deleted_user(start):
+    settings, stomp_port = gateway("stomp", kind="tcp")
+    del settings["gateway.stomp.validate_address"]
+    more, coap_port = gateway("coap", {"validate_address": "never"})
+    last, lwm2m_port = gateway("lwm2m")
+    broker = start(settings | more | last | {"authentication": [{"backend": "built_in_database"}], "node.shards": 2})
+    users = "/authentication/password_based:built_in_database/users"
+    assert api(broker, "POST", users, {"user_id": "a", "password": "x"})[0] == 200
+    frames, observer = stomp.Raw(stomp_port, b"CONNECT\nlogin:a\npasscode:x\n\n\0"), Udp(coap_port)
+    assert frames.frame().startswith("CONNECTED")
+    assert code(observer.ask(coap(GET, "ps/t?clientid=c&username=a&password=x", observe=True))) == "2.05"
+    assert code(Udp(lwm2m_port).ask(coap(POST, "rd?ep=d&username=a&password=x"))) == "2.01"
+    assert len(api(broker, "GET", "/clients?conn_state=connected")[1]["data"]) == 3
+    assert api(broker, "DELETE", f"{users}/a")[0] == 200
+    assert api(broker, "GET", "/clients?conn_state=connected")[1]["data"] == []
+    assert frames.frame().startswith("ERROR") and frames.frame() == ""
+    assert code(observer.receive()) == "5.03"
+
+
 def test_an_lwm2m_device_outlives_a_refused_registration(start, tmp_path):
     settings, port = gateway("lwm2m", {"authentication": allow("username == 'a'")})
     broker = start(settings | acl(tmp_path, "deny client deaf subscribe #\nallow all\n") | {"node.shards": 2})

@@ -1,4 +1,4 @@
-"""Text that clients chose cannot control the operator's terminal."""
+"""Text that clients chose cannot control the operator's terminal, on which a kick asks first."""
 
 import json
 import os
@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+import wire
 from broker import binary
 from test_api import run
 
@@ -32,6 +33,26 @@ def test_a_payload_is_escaped_on_a_terminal_only(broker):
         while len(shown) < len(expected) and expected.startswith(shown):
             shown += os.read(screen, 100)
         assert shown == expected
+    finally:
+        os.close(screen)
+        os.close(terminal)
+
+
+def test_a_kick_asks_before_it_discards_messages(broker):
+    client = broker.client("c", clean=False, props={"session_expiry": 600})
+    client.subscribe(("t", 1))
+    broker.client("publisher").publish("t", b"unacknowledged", qos=1)
+    client.expect(wire.PUBLISH)
+    arguments = ["c", "--config", str(broker.config_file())]
+    assert broker.cli("clients", "disconnect", *arguments).returncode == 0
+    screen, terminal = os.openpty()
+    try:
+        for answer, code in (b"\n", 1), (b"y\n", 0):
+            assert broker.cli("clients", "show", *arguments).returncode == 0
+            os.write(screen, answer)
+            command = [binary(), "clients", "kick", *arguments]
+            assert subprocess.run(command, check=False, stdin=terminal, stderr=terminal, timeout=20).returncode == code
+        assert broker.cli("clients", "show", *arguments).returncode == 1
     finally:
         os.close(screen)
         os.close(terminal)

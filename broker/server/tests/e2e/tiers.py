@@ -364,6 +364,7 @@ STABLE_CLUSTERS = (
     "test_cluster.py::test_suback_that_all_nodes_stand_by",
     "test_cluster_access.py::test_who_is_banned_on_one_node_is_gone_from_all",
     "test_cluster_access.py::test_no_node_accepts_a_cached_password_after_a_change",
+    "test_cluster_access.py::test_a_right_that_is_taken_away_ends_on_every_node",
     "test_cluster_access.py::test_rules_of_one_node_hold_on_all",
     "test_cluster_demo.py",
     "test_cluster_devices.py",

@@ -17,15 +17,14 @@ import { generateSecrets } from "./secrets";
 const ONE = "/authentication/{id}/users/{user_id}";
 
 async function deleteUser(id: string, user_id: string) {
-  let disconnect = true;
+  let disconnect = false;
   await approve(
     t("Delete"),
     <>
       {t("Delete {name}? This cannot be undone.", { name: user_id })}
       <Switch
-        defaultChecked
-        label={t("Disconnect its clients and end their sessions")}
-        description={t("Otherwise they can publish and subscribe until they disconnect.")}
+        label={t("Also end the sessions of its clients")}
+        description={t("They are disconnected in any case. This also discards their queued messages.")}
         onChange={(event) => (disconnect = event.target.checked)}
       />
     </>,

@@ -34,7 +34,7 @@ function Counts({ impact, change }: { impact: Impact; change: Schemas["AccessCha
             {keys.includes("banned.file")
               ? t("Banned clients are disconnected at once.")
               : t(
-                  "Clients stay connected. They are looked up by name, because the broker does not keep their passwords.",
+                  "Clients stay connected, unless their user leaves the user files or is demoted there. They are looked up by name, because the broker does not keep their passwords.",
                 )}
           </p>
         </>

@@ -1,4 +1,4 @@
-import { Activity, Ban, Eye, Unplug } from "lucide-react";
+import { Activity, Ban, Eye, Unlink, Unplug } from "lucide-react";
 import { useNavigate } from "react-router";
 import { api, isNotFound, url, type Schemas } from "../../api/client";
 import { LIVE, SLOW, useGet, useLastError } from "../../api/queries";
@@ -17,7 +17,7 @@ import { Loaded } from "../../ui/states";
 import { QueryTable, Table } from "../../ui/Table";
 import { addBan } from "../access/Bans";
 import { protocolName } from "./ClientLink";
-import { kick, Presence } from "./Clients";
+import { disconnect, kick, Presence } from "./Clients";
 import { presenceFacts } from "./presenceFacts";
 import { RefusalTable } from "./RefusalTable";
 import { RequestPanel } from "./RequestPanel";
@@ -215,6 +215,12 @@ export function ClientDetail() {
             onClick={() => navigate(url`/packets?by=clientid&value=${clientid}`)}
           />
           <Command label={t("Ban")} icon={<Ban />} onClick={() => addBan(clientid)} />
+          <Command
+            label={t("Disconnect")}
+            icon={<Unlink />}
+            disabled={!client.data?.connected}
+            onClick={() => disconnect(clientid)}
+          />
           <Command label={t("Kick")} icon={<Unplug />} onClick={() => kick(clientid, () => navigate("/clients"))} />
         </>
       }

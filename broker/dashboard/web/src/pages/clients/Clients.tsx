@@ -1,6 +1,6 @@
-import { RefreshCw, Unplug } from "lucide-react";
+import { RefreshCw, Unlink, Unplug } from "lucide-react";
 import { Link } from "react-router";
-import { api, readPages, url, type Schemas } from "../../api/client";
+import { api, readPages, send, url, type Schemas } from "../../api/client";
 import { refresh, useDocument, useGet } from "../../api/queries";
 import { t } from "../../locale/translate";
 import { Command, confirm, IconCommand } from "../../ui/controls";
@@ -21,6 +21,12 @@ function StoredUsername({ clientid = "", node }: { clientid?: string; node?: str
   const { data, error } = useDocument<Schemas["Client"]>(url`/clients/${clientid}` + (node ? url`?node=${node}` : ""));
   if (error) return <span className="muted">{t("Unknown")}</span>;
   return data && (data.username ?? NONE);
+}
+
+export function disconnect(clientid: string) {
+  confirm(t("Disconnect"), t("Disconnect {name}? Its session and its queued messages stay.", { name: clientid }), () =>
+    send("POST", url`/clients/${clientid}/disconnect`),
+  );
 }
 
 export function kick(clientid: string, after?: () => unknown) {
@@ -138,7 +144,15 @@ export function Clients() {
             [t("Connected at"), (row) => time(row.connected_at)],
           ]}
           controls={(row) => (
-            <IconCommand label={t("Kick")} icon={<Unplug />} onClick={() => kick(row.clientid ?? "")} />
+            <>
+              <IconCommand
+                label={t("Disconnect")}
+                icon={<Unlink />}
+                disabled={!row.connected}
+                onClick={() => disconnect(row.clientid ?? "")}
+              />
+              <IconCommand label={t("Kick")} icon={<Unplug />} onClick={() => kick(row.clientid ?? "")} />
+            </>
           )}
         />
         {sort ? (

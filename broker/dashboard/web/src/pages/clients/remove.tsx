@@ -1,10 +1,10 @@
 /** Removes devices, after showing what they lose. */
-import { send, type Schemas } from "../../api/client";
+import { ifMatch, send, type Schemas } from "../../api/client";
 import { FieldError } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { count } from "../../ui/format";
-import { Facts } from "../../ui/layout";
+import { Banner, Facts, Tags } from "../../ui/layout";
 import { approve } from "../../ui/overlays";
 
 type Report = Schemas["RemovedDevices"];
@@ -14,6 +14,7 @@ interface Inputs {
   prefix?: string;
   tenant?: string;
   retained?: string;
+  ban_unknown?: boolean;
 }
 
 function Preview(report: Report) {
@@ -27,11 +28,17 @@ function Preview(report: Report) {
           [t("Sessions"), count(report.sessions)],
           [t("Connected"), count(report.connected)],
           [t("Queued messages"), count(report.queued_messages)],
+          [t("Delayed messages"), count(report.delayed_messages)],
           [t("ACL rules"), count(report.acl_rules)],
           [t("Retained messages"), count(report.retained_messages)],
         ]}
       />
       <p className="mono">{[...report.names, ...(report.devices > report.names.length ? ["…"] : [])].join(", ")}</p>
+      {report.unknown.length > 0 && (
+        <Banner tone="warn">
+          {t("Unknown IDs, which are banned only on request:")} <Tags items={report.unknown} />
+        </Banner>
+      )}
     </>
   );
 }
@@ -47,17 +54,20 @@ async function remove({ ids = "", ...rest }: Inputs) {
   const request = listed.length > 0 ? { ...given, ids: listed } : given;
   const report = await send<Report>("POST", "/devices/remove/bulk?dry_run=true", request);
   await approve(t("Remove"), <Preview {...report} />);
-  await send("POST", "/devices/remove/bulk", request);
+  await send("POST", "/devices/remove/bulk", request, ifMatch(report));
 }
 
 export const removeDevices = (initial: Inputs, after?: () => void) =>
   openForm<Inputs>(t("Remove devices"), {
     single: true,
     verb: t("Preview"),
-    intro: t("Deletes their credentials, sessions, queued messages, wills, ACL rules and last-seen records."),
+    intro: t(
+      "Deletes their credentials, sessions, queued and delayed messages, wills, ACL rules and last-seen records.",
+    ),
     initial,
     fields: [
       { name: "ids", label: t("Device IDs"), kind: "code", help: t("One per line.") },
+      { name: "ban_unknown", label: t("Ban unknown IDs"), kind: "switch" },
       { name: "prefix", label: t("ID prefix") },
       { name: "tenant", label: t("Tenant") },
       {
