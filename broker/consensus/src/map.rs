@@ -132,7 +132,7 @@ impl MapChange {
             }
         }
         let mut next = scratch.filter(|it| it.version() > map.version())?;
-        next.await_lost_sessions(map.version(), importers);
+        next.await_lost_sessions(map, importers);
         Some(Self::Delta(next.delta_since(map)))
     }
 
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn the_partitions_close_for_the_live_importers_once_the_last_copy_is_lost() {
+    fn the_partitions_close_for_the_registered_importers_once_the_last_copy_is_lost() {
         let mut map = PartitionMap::new(1, 2, [node(1, 1), node(2, 1)]).unwrap();
         let importers = [1, 2, 3].map(|it| NodeId([it; 16])).into();
         for (number, awaited) in [(1, 0), (2, 2)] {

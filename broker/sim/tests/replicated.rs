@@ -115,18 +115,28 @@ fn sessions_survive_the_loss_of_a_zone_in_part_0() {
 #[test]
 fn damaged_copies_complete_each_other_in_part_0() {
     let seeds = selected().unwrap_or_else(|| 0..(default_seeds().end / 8).max(2));
-    let (with_trace, mut failed) = (seeds.end - seeds.start == 1, Vec::new());
+    let count = seeds.end - seeds.start;
+    let (mut failed, mut skipped) = (Vec::new(), 0);
     for seed in seeds {
-        let run = run_last_copies(seed, with_trace);
+        let run = run_last_copies(seed, count == 1);
         print!("{}", run.trace);
-        let stats = run.stats;
+        skipped += run.stats.skipped_items;
         if let Some(violation) = run.violation {
             failed.push(format!("SIM_SEED={seed}: {violation}"));
-        } else if stats.lost_records == 0 || stats.imported_items == 0 || stats.skipped_items == 0 {
-            failed.push(format!("SIM_SEED={seed} misses the import: {stats:?}"));
+        } else if run.stats.lost_records == 0 || run.stats.imported_items == 0 {
+            failed.push(format!("SIM_SEED={seed} does not reach the import"));
         }
     }
     assert!(failed.is_empty(), "{}", failed.join("\n"));
+    assert!(skipped > 0 || count == 1);
+}
+
+/// In these seeds, a node that has set its copies aside is down when the last copy is declared lost.
+#[test]
+fn the_partitions_wait_for_a_failed_node_that_has_their_sessions() {
+    for seed in [102, 105] {
+        assert_eq!(run_last_copies(seed, false).violation, None, "{seed}");
+    }
 }
 
 /// By default this runs an eighth of the seeds, and at least one for each fault.

@@ -127,7 +127,13 @@ pub(super) async fn run(consensus: Consensus) {
             // A majority is enough: a node that does not support the level is refused until it is upgraded.
             upgrade
         } else if let Some(CommittedMap { id, map, .. }) = current {
-            let proposals = handle_reports(&mut controller, &mut importers, reports, id, now);
+            let proposals = handle_reports(
+                &mut controller,
+                &mut importers,
+                reports,
+                (id, map.as_ref()),
+                now,
+            );
             let mut commands = Vec::new();
             controller.reconcile(&map, now, &mut commands);
             if commands.is_empty() && running.is_leader() {
@@ -161,15 +167,19 @@ fn handle_reports(
     controller: &mut Controller,
     importers: &mut BTreeSet<NodeId>,
     reports: Vec<Report>,
-    id: MapId,
+    (id, map): (MapId, &PartitionMap),
     now: Instant,
 ) -> Vec<Command> {
     let mut proposals = Vec::new();
-    for report in reports {
+    for mut report in reports {
         if report.follows.is_none_or(|follows| follows == id) {
             let node = report.heartbeat.registration.member.node;
             if report.importing.contains(&node.to_string()) {
                 importers.insert(node);
+                // Its import does not cover a loss that it has yet to learn of.
+                if report.heartbeat.health.map_version < Some(map.last_loss()) {
+                    report.proposals.retain(|it| *it != Command::Imported(node));
+                }
             } else {
                 importers.remove(&node);
             }
@@ -286,5 +296,60 @@ impl Founders {
             map: Arc::new(map),
             parent: None,
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shard_replication::{Health, Heartbeat, Incarnation, Member, Version};
+
+    use super::*;
+
+    #[test]
+    fn an_import_counts_only_for_the_losses_that_its_node_knows_of() {
+        let node = NodeId([1; 16]);
+        let registration = |run| Registration {
+            member: Member {
+                node,
+                incarnation: Incarnation(run),
+            },
+            rack: String::new(),
+            weight: 1,
+            lost_data: true,
+            min_version: Version(0),
+            shards: None,
+        };
+        let mut map = PartitionMap::new(1, 1, [registration(1)]).unwrap();
+        let before = map.version();
+        map.apply(Command::Register(registration(2))).unwrap();
+        let pending = vec![node.to_string()];
+        for (version, importing, counts) in [
+            (before, pending.clone(), false),
+            (before, Vec::new(), true),
+            (map.version(), pending, true),
+        ] {
+            let report = Report {
+                follows: None,
+                may_create: false,
+                importing,
+                heartbeat: Heartbeat {
+                    registration: registration(2),
+                    store_failed: false,
+                    unreachable: BTreeSet::new(),
+                    stopping: false,
+                    release_rate: 0,
+                    health: Health {
+                        map_version: Some(version),
+                        ..Health::default()
+                    },
+                },
+                proposals: vec![Command::Imported(node)],
+            };
+            let (current, now) = ((MapId::UNKNOWN, &map), Instant::ZERO);
+            let (mut controller, mut importers) = (Controller::new(INTERVAL, now), BTreeSet::new());
+            let proposals =
+                handle_reports(&mut controller, &mut importers, vec![report], current, now);
+            assert_eq!(!proposals.is_empty(), counts);
+        }
     }
 }

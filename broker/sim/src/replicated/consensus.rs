@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use cluster_link::{FeatureLevel, NodeId};
 use shard_replication::{
-    Balancer, Command, Controller, Exclusion, Health, Heartbeat, Member, PartitionMap, Registration,
+    Balancer, Command, Controller, Exclusion, Health, Heartbeat, Member, PartitionMap,
+    Registration, Version,
 };
 use wire_message::Instant;
 
@@ -28,14 +29,15 @@ pub(super) struct Consensus {
     pub(super) damaged: Vec<Member>,
     cores: usize,
     leader: Option<(Process, Controller)>,
-    /// The nodes that have told this leader of sessions to import.
+    /// The nodes that have told this leader of sessions to import. A new one knows none, as after a restart.
     importers: BTreeSet<NodeId>,
     balancer: Balancer,
     /// The chance of a random move per heartbeat interval, during faults.
     moves_per_mille: u32,
     /// Until when the controller resumes nothing, as if replicas were catching up.
     suspended_until: Instant,
-    proposals: Vec<(Instant, Command)>,
+    /// Each with its arrival, and the version after which a loss of entries voids it.
+    proposals: Vec<(Instant, Command, Option<Version>)>,
 }
 
 /// A replicant has no weight.
@@ -45,7 +47,7 @@ fn registration(member: Member, cores: usize) -> Registration {
         rack: String::new(),
         weight: u16::from(machine_index(member.node) < cores),
         lost_data: false,
-        min_version: shard_replication::Version(0),
+        min_version: Version(0),
         shards: None,
     }
 }
@@ -126,8 +128,18 @@ impl Consensus {
     }
 
     pub(super) fn propose(&mut self, command: Command, context: &mut Context) {
+        self.propose_as_of(command, None, context);
+    }
+
+    pub(super) fn propose_as_of(
+        &mut self,
+        command: Command,
+        known: Option<Version>,
+        context: &mut Context,
+    ) {
         if !(context.has_faults && context.rng.chance(100)) {
-            self.proposals.push((context.arrival(100, 1000), command));
+            self.proposals
+                .push((context.arrival(100, 1000), command, known));
         }
     }
 
@@ -216,8 +228,11 @@ impl Consensus {
         context: &mut Context,
     ) -> Result<Option<NodeId>, Violation> {
         let (now, mut appointed) = (context.now, None);
-        while let Some(index) = self.proposals.iter().position(|(at, _)| *at <= now) {
-            let (_, command) = self.proposals.remove(index);
+        while let Some(index) = self.proposals.iter().position(|(at, ..)| *at <= now) {
+            let (_, command, known) = self.proposals.remove(index);
+            if known.is_some_and(|it| it < self.map().last_loss()) {
+                continue;
+            }
             let is_move = matches!(command, Command::Move(_));
             let is_suspension = matches!(command, Command::Suspend(_));
             let mut map = PartitionMap::clone(self.map());
@@ -225,7 +240,7 @@ impl Consensus {
                 continue;
             }
             if !context.injects(ReplicatedDefect::ImportsNotAwaited) {
-                map.await_lost_sessions(self.map().version(), &self.importers);
+                map.await_lost_sessions(self.map(), &self.importers);
             }
             log_map(&map, Some(self.map().as_ref()), context);
             check_failures(&map, self.map(), context)?;

@@ -236,7 +236,8 @@ impl Node {
                 && map.importing().any(|it| it == member.node)
                 && self.importer.has_imported(map)
             {
-                consensus.propose(Command::Imported(member.node), context);
+                let known = self.importer.is_pending().then_some(map.version());
+                consensus.propose_as_of(Command::Imported(member.node), known, context);
             }
             let reason = consensus.heartbeat(member, self.has_lost_data, unreachable, health, now);
             if let Some(reason) = reason.filter(|_| now >= self.excluded_until) {

@@ -18,13 +18,20 @@ impl PartitionMap {
         self.importing.iter().copied()
     }
 
-    /// If a partition has lost entries after version `since`, awaits the live `importers`, which may have its sessions.
-    pub fn await_lost_sessions(&mut self, since: Version, importers: &BTreeSet<NodeId>) {
-        if self.last_loss() > since {
-            let mut live = importers.clone();
-            live.retain(|id| self.live_node(*id).is_some());
-            self.await_imports(live);
+    /// If a partition has lost entries since `before`, awaits the nodes that may have its sessions, failed or not.
+    ///
+    /// These are the known `importers`, and its replicas without a copy, which may have set theirs aside.
+    pub fn await_lost_sessions(&mut self, before: &Self, importers: &BTreeSet<NodeId>) {
+        let mut awaited = BTreeSet::<NodeId>::new();
+        for (old, new) in before.partitions.iter().zip(&self.partitions) {
+            if new.history > before.version {
+                let has_copy = |id: &NodeId| old.isr.contains(id) || old.former_isr.contains(id);
+                awaited.extend(old.replicas.iter().copied().filter(|id| !has_copy(id)));
+                awaited.extend(importers.iter().copied());
+            }
         }
+        awaited.retain(|id| self.nodes.contains_key(id));
+        self.await_imports(awaited);
     }
 
     /// The version in which a partition has last lost entries; zero if none has.
@@ -48,11 +55,14 @@ impl PartitionMap {
     }
 
     /// The partitions that have lost nothing since a copy was made, in which each log ends with `last_epoch`.
+    ///
+    /// The latest epoch counts for all partitions, because damage may have taken any log.
     #[must_use]
     pub fn intact_partitions(&self, last_epoch: impl Fn(PartitionId) -> Epoch) -> BTreeSet<u16> {
+        let latest = self.partitions().map(|(id, _)| last_epoch(id)).max();
         let intact = self
             .partitions()
-            .filter(|(id, it)| it.history.as_epoch() <= last_epoch(*id));
+            .filter(|(_, it)| Some(it.history.as_epoch()) <= latest);
         intact.map(|(id, _)| id.0).collect()
     }
 }
@@ -90,5 +100,27 @@ mod tests {
         assert_eq!(intact(&map, 2), None);
         map.apply(Command::Register(node(2, 2))).unwrap();
         assert_eq!(intact(&map, 2), Some(BTreeSet::new()));
+    }
+
+    #[test]
+    fn a_copy_that_has_lost_one_log_is_dated_by_the_others() {
+        let mut map = PartitionMap::new(2, 1, [node(1, 1)]).unwrap();
+        map.apply(Command::Register(node(1, 2))).unwrap();
+        let loss = map.last_loss().0;
+        let intact =
+            |epochs: [u64; 2]| map.intact_partitions(|it| Epoch(epochs[usize::from(it.0)]));
+        assert_eq!(intact([0, loss]), BTreeSet::from([0, 1]));
+        assert_eq!(intact([0, loss - 1]), BTreeSet::new());
+    }
+
+    #[test]
+    fn a_loss_awaits_a_failed_replica_that_has_given_up_its_copy() {
+        let mut map = PartitionMap::new(1, 2, [node(1, 1), node(2, 1)]).unwrap();
+        map.apply(Command::Register(node(1, 2))).unwrap();
+        map.apply(Command::MarkFailed(node(1, 2).member)).unwrap();
+        let before = map.clone();
+        map.apply(Command::Register(node(2, 2))).unwrap();
+        map.await_lost_sessions(&before, &BTreeSet::new());
+        assert!(map.importing().eq([node(1, 2).member.node]));
     }
 }
