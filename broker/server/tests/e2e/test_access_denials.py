@@ -110,16 +110,22 @@ def test_a_denial_is_undone_in_a_cluster(start, tmp_path, idle):
     writer.publish("commands", b"withheld", 1)
     fill(nodes[0], 20)
     assert sorted(worker.payloads(20)) == sorted(numbers(20))
+    worker.disconnect()
+    until(lambda: not ok(nodes[0], "GET", "/clients/worker")["connected"], "the worker is offline")
+    fill(nodes[0], 20, 40)
+    assert set(replicated.collect(nodes[1], "worker", 20)) == set(map(str, range(20, 40)))
     device.quiet()
     until(lambda: total(nodes, "messages.discarded.revoked") == 1, "the command is counted")
     until(lambda: any("messages_dropped" in it for it in alarms(nodes[2])), "the loss raises the alarm", 30, 0.2)
     ok(nodes[0], "PUT", "/configs", sources(ALLOW_ALL))
     receive_again(writer, "commands", device)
+    writer.publish("t/0", b"shared", 1)
+    until(lambda: device.message().payload == b"shared", "it is a member again")
 
 
 def test_another_account_gets_no_session_on_any_node_or_after_a_failover(start, tmp_path, idle):
     nodes = replicated.form(start, tmp_path, idle, accounts(tmp_path))
-    name = replicated.store_session(nodes[0], replicated.client_led_by(nodes, nodes[2]), ("commands", 1), **ALICE)
+    name = replicated.store_session(nodes[0], "meter", ("commands", 1), **ALICE)
     nodes[1].client(**BOB).publish("commands", b"queued", 1)
 
     def refuse(node):
@@ -128,9 +134,11 @@ def test_another_account_gets_no_session_on_any_node_or_after_a_failover(start, 
 
     for node in nodes:
         refuse(node)
-    replicated.lose(nodes[2])
-    replicated.wait_until_serving(nodes[:2])
-    for node in nodes[:2]:
+    leader = replicated.leader(nodes, name)
+    nodes.remove(leader)
+    replicated.lose(leader)
+    replicated.wait_until_serving(nodes)
+    for node in nodes:
         refuse(node)
     assert replicated.collect(nodes[0], name, 1, **ALICE) == ["queued"]
 

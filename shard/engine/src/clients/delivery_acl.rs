@@ -222,19 +222,23 @@ impl Clients {
         }
     }
 
-    /// A member that can keep a message for a group that has none online, if some of them are denied.
+    /// Whether one of a group's members on this shard is denied.
+    #[inline]
+    pub(crate) fn has_denied_member(&self, id: GroupId, group: &Group) -> bool {
+        !self.filtered.0.is_empty() && group.members().iter().any(|it| self.is_denied_in(id, it))
+    }
+
+    /// A group's first member on this shard that is not denied.
     #[cold]
-    pub(crate) fn substitute_member(&self, id: GroupId, group: &Group) -> Option<Member> {
-        if self.filtered.0.is_empty() {
-            return None;
-        }
-        let is_denied = |member: &Member| {
-            let key = self.session_key(member.session);
-            self.filtered.is_denied(key, id.into())
-        };
-        let members = group.members();
-        members.iter().find(|it| is_denied(it))?;
-        members.iter().find(|it| !is_denied(it)).copied()
+    pub(crate) fn allowed_member(&self, id: GroupId, group: &Group) -> Option<Member> {
+        let mut members = group.members().iter();
+        members.find(|it| !self.is_denied_in(id, it)).copied()
+    }
+
+    #[inline(never)]
+    fn is_denied_in(&self, id: GroupId, member: &Member) -> bool {
+        let key = self.session_key(member.session);
+        self.filtered.is_denied(key, id.into())
     }
 
     /// Why a message must be withheld from a session, if it must. It is then counted, as a loss if its subscription is denied.

@@ -91,3 +91,46 @@ fn unsubscribing_from_a_denied_filter_does_not_release_its_queue() {
     assert!(broker.payloads(client).is_empty());
     assert_eq!(broker.queued(), 0);
 }
+
+#[test]
+fn a_denied_member_takes_nothing_from_an_offline_one_on_any_shard() {
+    for (shards, home) in [(1, 0), (2, 0), (2, 1)] {
+        let mut broker = Broker::stored(denying(&["x"]), shards, Disk::new());
+        let (away, denied) = (broker.id_on(home, "away"), broker.id_on(0, "denied"));
+        let client = stored_subscriber(&mut broker, &away, "$share/g/t/#");
+        broker.drop_connection(client);
+        let member = stored_subscriber(&mut broker, &denied, "$share/g/t/#");
+        change(&mut broker, DENIED);
+        for _ in 0..8 {
+            publish(&mut broker, "t/1", "job");
+        }
+        assert!(broker.payloads(member).is_empty());
+        assert_eq!((broker.queued(), lost(&broker)), (8, 0), "{shards}, {home}");
+        // The member returns to the group, and takes over what waits for the absent one.
+        change(&mut broker, &["x"]);
+        publish(&mut broker, "t/1", "job");
+        broker.advance(Duration::from_secs(2));
+        assert_eq!(broker.payloads(member), ["job"; 9], "{shards}, {home}");
+    }
+}
+
+#[test]
+fn a_denied_member_can_disconnect_resume_and_leave() {
+    let mut broker = Broker::stored(denying(&["x"]), 2, Disk::new());
+    let client = stored_subscriber(&mut broker, "c", "$share/g/t/#");
+    change(&mut broker, DENIED);
+    let taker = broker.connect(&persistent(Version::V5, "c"));
+    assert!(broker.is_closed(client));
+    broker.drop_connection(taker);
+    publish(&mut broker, "t/1", "queued");
+    change(&mut broker, &["x"]);
+    let client = broker.connect(&persistent(Version::V5, "c"));
+    assert_eq!(broker.payloads(client), ["queued"]);
+    broker.puback(client, 1);
+    change(&mut broker, DENIED);
+    broker.unsubscribe(client, "$share/g/t/#");
+    let publisher = broker.client(Version::V5, "p");
+    broker.publish(publisher, "t/1", "x", Qos::AtLeastOnce);
+    let answer = broker.take(publisher).concat();
+    assert!(answer.contains("NoMatchingSubscribers"), "{answer}");
+}

@@ -216,6 +216,9 @@ impl Engine {
         }
         self.recheck_handler()
             .save_will_principal(session_key, &connection, now);
+        if self.clients.filtered.has_denied(session_key) {
+            self.rejoin_groups(session_key, out);
+        }
         self.clients
             .keep_filtering_offline(session_key, &connection);
         if let Some(session) = self.clients.sessions.get_mut(session_key) {

@@ -191,8 +191,11 @@ impl Engine {
             if pick.online && !self.info.versions.is_alone() {
                 return None;
             }
-            if let Some(member) = self.clients.substitute_member(id, group) {
-                return Some((id, member));
+            if self.clients.has_denied_member(id, group) {
+                let allowed = self.clients.allowed_member(id, group);
+                if allowed.is_some() || !self.info.versions.is_alone() {
+                    return allowed.map(|member| (id, member));
+                }
             }
         }
         let strategy = self.clients.settings.shared.strategy_of(group.name());

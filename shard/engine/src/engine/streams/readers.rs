@@ -196,12 +196,18 @@ impl Engine {
                 })
             });
             for (key, interested) in changed.collect::<Vec<_>>() {
+                // A denied member has no interest until it is allowed again.
+                let is_routed = !self.clients.filtered.is_denied(key, id);
                 if self.remove_reader(key, id) {
                     self.clients.streams.readers.mark_orphaned((key, id));
-                    self.interest_handler()
-                        .announce(&interested, Request::Ignored, out);
+                    if is_routed {
+                        self.interest_handler()
+                            .announce(&interested, Request::Ignored, out);
+                    }
                 } else if is_adding {
-                    self.interest_handler().withdraw(&interested, out);
+                    if is_routed {
+                        self.interest_handler().withdraw(&interested, out);
+                    }
                     self.add_reader(key, id, StreamPosition::default());
                     self.start_reader(key, id, None);
                     let (target, subscription) = (

@@ -155,6 +155,7 @@ impl Engine {
         let target = self.router.index().target(id);
         let is_wildcard = super::counts_as_wildcard(target);
         let interested = Interested::new(target, mark, presence, self.clients.stored(key));
+        let is_denied = self.clients.filtered.is_denied(key, id);
         if let Some(denied) = self.clients.filtered.denied_mut(key) {
             denied.untrack(id, target.filter());
             self.clients.stop_denying(key, id);
@@ -172,8 +173,9 @@ impl Engine {
         if is_system {
             self.event_handler().notify_system();
         }
-        let is_reader = is_shared && self.remove_reader(key, id);
-        (!is_reader).then_some(interested)
+        // Neither a reader nor a denied member has announced interest.
+        let is_unannounced = is_shared && (self.remove_reader(key, id) || is_denied);
+        (!is_unannounced).then_some(interested)
     }
 
     /// Marks a session as online or offline in its shared subscriptions. A denied member stays offline.

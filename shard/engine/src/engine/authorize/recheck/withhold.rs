@@ -1,19 +1,20 @@
 //! Suspending the subscriptions that the ACL denies, and continuing those that it allows again.
 //!
-//! A denied subscription stays in its session and in the store. A member of a shared subscription counts as offline, the
+//! A denied subscription stays in its session and in the store. A member of a shared subscription leaves the group's routes, the
 //! reader of a stream or queue stops at its position, and any other message is dropped and counted as a loss.
 
 use shard_session::Delivery;
-use shard_topics::SubscriptionId;
+use shard_topics::{Presence, SubscriptionId};
 use wire_message::Instant;
 use wire_mqtt::{PacketId, ReasonCode};
 
 use crate::access::AclRequest;
 use crate::clients::DeniedSubscriptions;
 use crate::engine::Engine;
-use crate::interface::{Cause, DeniedAction, Outputs};
+use crate::interface::{Cause, DeniedAction, Interested, Outputs};
 use crate::key::SessionKey;
 use crate::metrics::Discard;
+use crate::routing::Request;
 
 impl Engine {
     /// Suspends a connected client's subscription. Returns false if it is suspended already, or has ended.
@@ -40,6 +41,9 @@ impl Engine {
         });
         self.stop_reader(key, id);
         self.set_member_presence(key, id, false, out);
+        if let Some(interested) = self.member_interest(key, id) {
+            self.interest_handler().withdraw(&interested, out);
+        }
         let filter = self.clients.acl_topic(key, &text).into();
         let denied = DeniedAction::Keep(AclRequest::Subscribe { filter, qos });
         self.clients
@@ -60,8 +64,39 @@ impl Engine {
         if self.clients.filtered.is_denied(key, id) {
             self.broadcast_handler().catch_up(key, out);
             self.clients.stop_denying(key, id);
+            self.rejoin_group(key, id, out);
             self.set_member_presence(key, id, true, out);
         }
+    }
+
+    /// Makes a disconnecting client's denied members ordinary offline ones. Its next connection is authorized anew.
+    #[cold]
+    pub(crate) fn rejoin_groups(&mut self, key: SessionKey, out: &mut Outputs) {
+        for id in self.clients.groups_of(key) {
+            if self.clients.filtered.is_denied(key, id) {
+                self.rejoin_group(key, id, out);
+            }
+        }
+    }
+
+    fn rejoin_group(&mut self, key: SessionKey, id: SubscriptionId, out: &mut Outputs) {
+        if let Some(interested) = self.member_interest(key, id) {
+            self.interest_handler()
+                .announce(&interested, Request::Ignored, out);
+        }
+    }
+
+    /// The interest of an offline member of a shared subscription. The reader of a stream or queue has none.
+    fn member_interest(&self, key: SessionKey, id: SubscriptionId) -> Option<Interested> {
+        let is_member = id.group().is_some() && !self.clients.streams.readers.contains((key, id));
+        let session = self.clients.sessions.get(key).filter(|_| is_member)?;
+        let (target, stored) = (self.router.index().target(id), self.clients.stored(key));
+        Some(Interested::new(
+            target,
+            session.mark,
+            Presence::Offline,
+            stored,
+        ))
     }
 
     /// Suspends a resumed session's denied subscriptions, and withdraws the pending messages that its client may not receive.
@@ -95,10 +130,17 @@ impl Engine {
     }
 
     fn return_to_group(&mut self, key: SessionKey, delivery: Delivery, id: Option<PacketId>) {
+        let reason = if self
+            .clients
+            .filtered
+            .is_denied_member(key, delivery.group())
+        {
+            Discard::Revoked
+        } else {
+            Discard::NotSubscribed
+        };
         if let Some(item) = self.redispatch_delivery(key, delivery, id) {
-            // A denied member keeps its group alive, so only a group that all have left has none.
-            self.internal
-                .set_discard_reason(item, Discard::NotSubscribed);
+            self.internal.set_discard_reason(item, reason);
         }
     }
 }
