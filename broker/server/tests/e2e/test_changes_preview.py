@@ -14,7 +14,10 @@ from replicated import form
 
 pytestmark = pytest.mark.skein
 
-BUILT_IN = {"authentication": [{"backend": "built_in_database"}], "authorization.sources": [{"type": "built_in_database"}]}
+BUILT_IN = {
+    "authentication": [{"backend": "built_in_database"}],
+    "authorization.sources": [{"type": "built_in_database"}],
+}
 AUTHENTICATOR = "/authentication/password_based:built_in_database"
 RULES = "/authorization/sources/built_in_database/rules"
 PASSWORD = "a long secret"
