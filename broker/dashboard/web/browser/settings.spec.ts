@@ -75,6 +75,7 @@ test("an overridden ACL of the file shows on every page, and the override can be
   await expect(page.getByRole("row", { name: "skein.conf:1" })).toContainText("authorization.no_match");
   await button(page, "Use the file's value").click();
   await answer(page, "Reset", "authorization.no_match");
+  await answer(page, "Open the broker", "the ACL ends");
   await expect(banner).toHaveCount(0);
   expect(broker.command("config", "get", "authorization.no_match")).toBe("allow");
 });
