@@ -90,7 +90,12 @@ impl RestorePlan {
         kept.dedup();
         let mut removed = present.keys_not_in(&changes);
         removed.retain(|key| !changes.0.contains_key(*key));
-        let [restored, removed, kept] = [changes.keys_not_in(present), removed, kept]
+        // A list whose entries return loses its run-time value if it then equals the file's.
+        let is_list = |key: &mut &str| !mode.include_access && is_access(key);
+        let mut restored = changes.keys_not_in(present);
+        restored.extend(removed.extract_if(.., is_list));
+        restored.sort_unstable();
+        let [restored, removed, kept] = [restored, removed, kept]
             .map(|keys| keys.into_iter().map(str::to_owned).collect::<Vec<_>>());
         let values = written_values(file.unwrap_or(&no_file), &changes, environment);
         Self {
@@ -123,6 +128,10 @@ impl fmt::Display for RestorePlan {
     }
 }
 
+fn is_access(key: &str) -> bool {
+    ACCESS.iter().any(|section| is_at_or_below(key, section))
+}
+
 fn merged(
     file: Option<&FileSnapshot>,
     present: &Changes,
@@ -134,7 +143,6 @@ fn merged(
     let shared = scopes.find(|scope| mode.is_member && matches!(scope, Scope::Cluster(_)));
     let mut taken = archived.clone();
     taken.0.retain(|_, change| Some(change.scope) != shared);
-    let is_access = |key: &str| ACCESS.iter().any(|section| is_at_or_below(key, section));
     let mut kept = present.clone();
     kept.0.retain(|key, change| {
         let stays = if is_access(key) {
@@ -327,12 +335,14 @@ mod tests {
             ("authentication", "[]"),
             ("authorization", "{sources = []}"),
         ]);
-        let restored = plan(file, &present, &Changes::default(), MERGE).changes;
+        let plan = plan(file, &present, &Changes::default(), MERGE);
+        assert_eq!(plan.restored, ["authentication", "authorization.sources"]);
+        assert!(plan.removed.is_empty());
         let expected = [
             ("authorization", "{sources = []}"),
             ("authorization.sources", r#"[{"type":"file"}]"#),
         ];
-        assert_eq!(restored, changes(&expected));
+        assert_eq!(plan.changes, changes(&expected));
     }
 
     #[test]

@@ -92,17 +92,18 @@ def test_a_restore_merges_settings_unless_it_is_told_to_replace_them(broker):
         acl = [{"type": "file", "rules": f"deny all publish {topic}\nallow all"}]
         ok(broker, "PUT", "/configs", {"authorization.sources": acl})
 
+    window = "mqtt.max_inflight"
     broker.expect_log("settings_replaced")
     deny("old")
     rule(broker, 'SELECT * FROM "t"', name="old")
-    run(broker, "config", "set", LIMIT, "77")
+    run(broker, "config", "set", window, "77")
     name = ok(broker, "POST", "/data/export")["filename"]
     deny("new")
     ok(broker, "DELETE", "/rules/old")
     rule(broker, 'SELECT * FROM "t"', name="new")
-    run(broker, "config", "set", LIMIT, "78")
+    run(broker, "config", "set", window, "78")
     assert restore(broker, name) == ["new", "old"]
-    assert value(broker, LIMIT) == (77, "change") and LIMIT in logged(broker, "settings_replaced")
+    assert value(broker, window) == (77, "change") and window in logged(broker, "settings_replaced")
     assert broker.client("p").publish("new", "x", 1).code == 0x87
     assert "authorization.sources" in logged(broker, "settings_kept")
     history = ok(broker, "GET", "/config/history")

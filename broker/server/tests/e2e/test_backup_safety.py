@@ -64,7 +64,7 @@ def access(broker):
 
 @pytest.mark.config(ACCESS)
 def test_a_restore_revives_no_account_unless_it_is_asked_to(broker):
-    broker.expect_log("settings_replaced|(?i:authentication failed)|connect_refused")
+    broker.expect_log("settings_replaced")
     ok(broker, "POST", "/api_key", {"name": "leaked"})
     ok(broker, "POST", "/banned", {"as": "clientid", "who": "pardoned"})
     for name in ("former", "present"):
@@ -92,12 +92,12 @@ def test_a_restore_revives_no_account_unless_it_is_asked_to(broker):
 
 @pytest.mark.config(ACCESS)
 def test_a_deleted_authenticator_and_acl_source_return(broker):
-    broker.expect_log("settings_replaced|config_overridden|(?i:authentication failed|denied)")
+    broker.expect_log("settings_replaced|config_overridden")
     ok(broker, "POST", f"{AUTHENTICATOR}/users", {"user_id": "u", "password": "p"})
     file = archive(broker)
-    skein(broker, "config", "set", "authentication", "[]")
-    skein(broker, "config", "set", "authorization.sources", "[]")
-    assert "authentication, authorization.sources" in restore(broker, file)
+    skein(broker, "config", "set", "authentication", "[]", "--yes")
+    skein(broker, "config", "set", "authorization.sources", "[]", "--yes")
+    assert "settings restored: authentication, authorization.sources" in restore(broker, file)
     assert not admits(broker, None, None)
     assert broker.client("c", user="u", password=b"p").subscribe(("a", 1)).codes == [0x87]
 
