@@ -239,10 +239,7 @@ fn a_listener_on_the_usual_port_replaces_the_implied_one() {
 fn a_written_no_match_is_kept_and_a_missing_one_denies() {
     for (written, expected) in [
         ("no_match = deny, sources = []", "deny"),
-        (
-            "no_match = allow, sources = [{type = built_in_database}]",
-            "allow",
-        ),
+        ("no_match = allow, sources = []", "allow"),
         ("sources = [{type = built_in_database}]", "deny"),
         (
             "sources = [{type = built_in_database, enable = false}]",

@@ -57,7 +57,7 @@ section! {
         /// What to do with a client that sends no token: try the next authenticator (`ignore`), or refuse it (`deny`).
         on_missing_jwt: OnMissing = "ignore",
         /// Required claims and their values, such as `{sub = "${username}", aud = mqtt}`. The only placeholders are `${clientid}` and
-        /// `${username}`. If a token's `aud` is a list, one member must match. Without `aud` here, tokens for any audience are accepted.
+        /// `${username}`. If a token's `aud` is a list, one member must match. Without `aud` here, a token that has one is refused.
         verify_claims: Pairs = "",
         /// Claims that must have a value or, as lists, contain it, such as `{"realm_access.roles" = operator}`. Names are paths, as in
         /// `jwt_values`. Values have no placeholders.

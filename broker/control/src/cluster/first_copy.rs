@@ -48,9 +48,11 @@ impl Cluster {
         awaits_database(&self.nodes, &self.consensus, gate)
     }
 
-    /// See [`may_found`].
-    pub(crate) fn may_found(&self, waits_for_seeds: bool) -> bool {
-        may_found(&self.nodes, waits_for_seeds)
+    /// Whether this node has not found a cluster, and [may not found one](may_found).
+    pub(crate) fn awaits_seed(&self, waits_for_seeds: bool) -> bool {
+        let applied = self.consensus.applied();
+        applied.is_none_or(|it| it.state.partitions.is_none())
+            && !may_found(&self.nodes, waits_for_seeds)
     }
 
     /// See [`awaits_member`].

@@ -315,7 +315,6 @@ def test_a_token_opens_brings_rules_and_ends(start, tmp_path, at_most):
     (tmp_path / "secret").write_bytes(secret + b"\n")
     jwt = {"mechanism": "jwt", "secret_file": str(tmp_path / "secret"), "verify_claims": {"sub": "${username}"}}
     broker = start({"authentication": [jwt]})
-    broker.expect_log("Tokens for any audience are accepted")
     acl = [{"permission": "allow", "action": "publish", "topic": "up/${clientid}"}]
     end = time.time() + 3
     client = broker.client("c", user="u", password=token(secret, sub="u", exp=end, acl=acl))

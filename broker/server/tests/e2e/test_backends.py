@@ -72,8 +72,9 @@ def test_who_a_client_is_and_what_comes_with_it(start, http, tmp_path):
     twin = broker.client("device-7", user="alice", password=b"alice")
     other.expect_disconnect(SESSION_TAKEN_OVER)
     twin.close()
-    for user, password in (("alice", b"x"), ("unknown", b"unknown"), ("alice", b"\xff")):
+    for user, password in (("alice", b"x"), ("alice", b"\xff")):
         broker.dial().connect("c", code=BAD_USER_NAME_OR_PASSWORD, user=user, password=password)
+    broker.dial().connect("c", code=SERVER_UNAVAILABLE, user="unknown", password=b"unknown")
     broker.client("d", user="soon", password=b"soon").expect_disconnect(MAXIMUM_CONNECT_TIME)
 
 
@@ -196,14 +197,13 @@ def test_a_new_rule_has_others_judge_what_clients_have(start, http, tmp_path):
     assert client.expect(wire.PUBLISH).topic == "c"
 
 
-def test_who_may_not_because_an_answer_makes_no_sense_can_lose_the_connection(start, http):
+def test_an_answer_that_makes_no_sense_is_no_denial_that_disconnects(start, http):
     server = http(lambda _: 500)
     settings = {"authorization.sources": [{"type": "http", "http": {"url": server.url()}}], "authorization.deny_action": "disconnect"}
     broker = start(settings)
     broker.expect_log("A backend's response is unusable, so a client is refused")
     client = broker.client("c")
-    client.send(wire.publish("t", b"x"))
-    client.expect_disconnect(NOT_AUTHORIZED)
+    assert [client.publish("t", b"x", 1).code for _ in range(2)] == [0x83] * 2
 
 
 def test_what_is_known_of_one_client_can_be_forgotten(start, http):

@@ -281,7 +281,7 @@ def test_a_question_that_makes_no_sense_is_told(start, running, idle):
 
 def may_publish(broker, user, *topics) -> list:
     client = broker.client("c", user=user, password=PASSWORDS.get(user, PASSWORDS["alice"]).encode())
-    return [client.publish(topic, b"", 1).code != NOT_AUTHORIZED for topic in topics]
+    return [client.publish(topic, b"", 1).code < 0x80 for topic in topics]
 
 
 def test_postgresql_column_types_never_skip_a_deny_rule(start, running, tmp_path):

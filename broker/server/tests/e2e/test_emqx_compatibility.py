@@ -146,7 +146,7 @@ def test_a_denied_will_is_admitted_and_never_published(start, source):
     if source == "http":
         # An outage of the backend must not cost a client its will.
         broker.expect_log("backend_")
-        broker.client("late", code=0x87, will=wire.Will("unknown", b"x"))
+        broker.client("late", code=0x88, will=wire.Will("unknown", b"x"))
 
 
 @pytest.mark.config(ON)

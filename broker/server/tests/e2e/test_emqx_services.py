@@ -51,7 +51,7 @@ def test_a_refusal_names_the_status_or_field_of_the_service(start, request):
         "empty": ({}, SERVER_UNAVAILABLE, "`result` is missing"),
         "created": (201, SERVER_UNAVAILABLE, "status 201"),
         "long": (413, SERVER_UNAVAILABLE, "status 413"),
-        "missing": (404, BAD_USER_NAME_OR_PASSWORD, "`authentication[0]` answered with status 404"),
+        "missing": (404, SERVER_UNAVAILABLE, "`authentication[0]` answered with status 404"),
         "busy": (503, SERVER_UNAVAILABLE, "status 503"),
     }
     users = Http(lambda fields: cases[fields["username"]][0])

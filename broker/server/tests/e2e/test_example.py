@@ -102,7 +102,6 @@ def test_all_examples_together(idle):
     assert idle.cli("cluster", "keygen", "cluster.key").returncode == 0
     # Nobody listens where the examples send figures.
     idle.expect_log("Could not export to a monitoring system")
-    idle.expect_log("Tokens for any audience are accepted")
     # Nor do the servers exist that know clients.
     idle.expect_log("A backend does not answer")
     # Nor do the other nodes.
@@ -126,7 +125,6 @@ def test_the_example_with_a_public_key_knows_who_signs(start, idle, tmp_path):
     issuer = signer()
     (tmp_path / "jwt.pem").write_text(issuer.public())
     broker = start(text=text.replace("jwt.pem", str(tmp_path / "jwt.pem")))
-    broker.expect_log("Tokens for any audience are accepted")
     broker.client("c", user="alice", password=issuer.token(sub="alice"))
     broker.dial().connect("d", code=BAD_USER_NAME_OR_PASSWORD, user="bob", password=issuer.token(sub="alice"))
     broker.dial().connect("d", code=BAD_USER_NAME_OR_PASSWORD, user="alice", password=signer().token(sub="alice"))

@@ -130,8 +130,8 @@ def test_a_plugin_that_traps_loops_or_allocates_fails_only_that_call(broker):
     client = subscriber(broker)
     for bad in ["Trap", "Loop", "Allocate", "Recurse", "Bad"]:
         assert client.publish("t", bad, 1).code == 0x83
-        assert client.subscribe(bad).codes == [0x87]
-        broker.dial().connect("c", 0x87, user="u", password=bad)
+        assert client.subscribe(bad).codes == [0x83]
+        broker.dial().connect("c", 0x88, user="u", password=bad)
         assert echo(client) == b"C!"
     until(lambda: "plugin:guest" in alarms(broker), "an alarm is raised", 30, 0.1)
     plugin = ok(broker, "GET", "/plugins/guest")

@@ -16,7 +16,6 @@ from test_api import api
 
 pytestmark = pytest.mark.skein
 BAD_USER_NAME_OR_PASSWORD, SERVER_UNAVAILABLE = 0x86, 0x88
-ANY_AUDIENCE = "Tokens for any audience are accepted"
 
 
 def encode(data) -> str:
@@ -57,8 +56,6 @@ def test_keys_are_fetched_and_kept(start):
     try:
         broker = start({"authentication": [known]})
         broker.expect_log("A backend does not answer")
-        broker.expect_log(ANY_AUDIENCE)
-        assert ANY_AUDIENCE in broker.log()
         for number in range(5):
             broker.client(f"c{number}", user="alice", password=issuer.token(sub="alice"))
         broker.dial().connect("d", code=BAD_USER_NAME_OR_PASSWORD, user="bob", password=issuer.token(sub="alice"))
@@ -80,7 +77,6 @@ def test_keys_change_while_the_broker_runs(start):
     known = {"mechanism": "jwt", "endpoint": server.url("/keys"), "verify_claims": {"sub": "${username}"}}
     # Who comes again and again with a token that is not known yet does not guess.
     broker = start({"authentication": [known], "authentication_settings.wrong_passwords.delay": "0s"})
-    broker.expect_log(ANY_AUDIENCE)
 
     def code(token) -> int:
         client = broker.dial()
@@ -109,7 +105,6 @@ def test_without_keys_nobody_is_known(start):
     server = Http(lambda _: 500)
     try:
         broker = start({"authentication": [{"mechanism": "jwt", "endpoint": server.url()}]})
-        broker.expect_log(ANY_AUDIENCE)
         issuer = Issuer()
         issuer.change("first")
         broker.dial().connect("c", code=SERVER_UNAVAILABLE, user="alice", password=issuer.token(sub="alice"))

@@ -163,7 +163,7 @@ def test_an_empty_node_that_reaches_no_seed_serves_no_empty_sessions(start, tmp_
     shutil.rmtree(node.folder / "data")
     node.settings["cluster.join_wait"] = "100ms"
     node.start(ready=False)
-    until(lambda: "cluster_wait_over" in node.log(), "the node stops waiting")
+    until(lambda: node.log().count("cluster_awaited") >= 2, "the node waits again")
     assert try_connect(node, "device") is None
     assert status(node)["partitions"] is None
     assert not node.ready()

@@ -162,7 +162,7 @@ VARIANTS = (
     "test_cluster.py::test_a_client_that_wanders_under_load",
     "test_cluster.py::test_a_node_dies_while_a_client_connects[proxy]",
     "test_cluster.py::test_a_node_that_is_catching_up_misses_no_retained_message",
-    "test_cluster.py::test_a_node_that_reaches_no_seed_serves_only_clean_sessions",
+    "test_cluster.py::test_a_node_that_reaches_no_seed_admits_no_client",
     "test_cluster.py::test_a_node_that_stood_still",
     "test_cluster.py::test_one_connection_for_a_client",
     "test_cluster.py::test_order_of_one_publisher",

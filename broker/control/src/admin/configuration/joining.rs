@@ -105,7 +105,7 @@ pub(crate) async fn until_joined(shared: &Shared, wait: Duration) {
 async fn until_wait_is_over(cluster: &Cluster, gate: &JoinGate, wait: Duration) {
     let mut since = Instant::now();
     loop {
-        if !cluster.may_found(!wait.is_zero()) || cluster.awaits_member(gate) || gate.awaits_copy()
+        if cluster.awaits_seed(!wait.is_zero()) || cluster.awaits_member(gate) || gate.awaits_copy()
         {
             since = Instant::now();
         } else if since.max(gate.copied_at().unwrap_or(since)).elapsed() >= wait {
