@@ -67,10 +67,12 @@ def test_an_emptied_ca_file_trusts_no_client_and_no_server(start, tmp_path):
     clients.write_text("# No device is left.\n")
     servers.write_text("")
     until(lambda: not admits(port, "client"), "the device is refused", 20, 0.1)
-    await_status(broker, "/connectors/mqtt:c", "disconnected")
     broker.stop()
     broker.start()
     assert not admits(port, "client")
+    await_status(broker, "/connectors/mqtt:c", "disconnected", "certificate")
+    shutil.copy(authority(), servers)
+    await_status(broker, "/connectors/mqtt:c")
 
 
 def test_no_change_ends_mutual_tls_in_a_cluster_without_naming_it(start, tmp_path, idle):
@@ -124,7 +126,7 @@ def test_a_remote_client_needs_a_rule_to_read_system_topics(start):
         settings |= {f"{listener}.{key}": value for key, value in own.items()}
     broker = start(settings)
     broker.expect_log("denied|revoked|withheld")
-    kept = {"clean": False, "props": {"session_expiry_interval": 60}}
+    kept = {"clean": False, "props": {"session_expiry": 60}}
 
     def remote(name, **arguments):
         client = RawClient((HOST, mqtt))
