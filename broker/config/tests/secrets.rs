@@ -16,7 +16,7 @@ fn inline_secrets_are_in_force_and_in_no_effective_value() {
     let key = "-----BEGIN PRIVATE KEY-----\nhush\n-----END PRIVATE KEY-----";
     let chain = json!([
         {"mechanism": "jwt", "secret": "hush"},
-        {"backend": "mysql", "database": {"password": "hush", "certfile": "a.pem", "keyfile": key}},
+        {"backend": "mysql", "database": {"password": "hush", "ssl": true, "certfile": "a.pem", "keyfile": key}},
         {"backend": "ldap", "ldap": {"base_dn": "dc=a", "password": "hush"}},
     ]);
     let loaded = with_chain(&chain).unwrap();

@@ -93,7 +93,8 @@ async fn secrets_of_the_configuration_are_for_administrators() {
     ]);
     let configs = "/api/v5/configs";
     let (_, whole) = broker.request("ada:one", "GET", configs, "").await;
-    assert_eq!(whole.matches("abc").count(), 3, "{whole}");
+    assert_eq!(whole.matches("abc").count(), 2, "{whole}");
+    assert!(!whole.contains("Bearer"), "{whole}");
     let (_, seen) = broker.request("vic:two", "GET", configs, "").await;
     assert!(!seen.contains("abc"), "{seen}");
     let endpoint = "\"https://***@host/a?***\"";

@@ -2,7 +2,7 @@
 
 use super::Findings;
 use crate::value::{AnonymousClients, Verify};
-use crate::{Config, Listener};
+use crate::{Config, HttpConfig, Listener};
 
 const UNUSED_BY_LISTENER: &str = "is not used, and the listener checks no passwords either, so any client could connect; \
     set `verify = verify_peer`, require authentication, or set it to `\"\"`";
@@ -27,26 +27,38 @@ pub(super) fn check(config: &Config, findings: &mut Findings<'_>) {
             }
         }
     }
-    let mut check_url = |key: String, url: &str, authorities: &str| {
-        if url.starts_with("http://") && !authorities.is_empty() {
-            let problem = "needs an `https://` URL; without TLS, set it to `\"\"`";
-            findings.add(&key, problem);
-        }
-    };
     for (path, it) in config.authenticators().filter(|it| it.1.enable) {
-        for url in [&it.http.url, &it.endpoint] {
-            check_url(format!("{path}.http.cacertfile"), url, &it.http.cacertfile);
-        }
+        backend(&path, &it.http.url, &it.http, findings);
+        backend(&path, &it.endpoint, &it.http, findings);
     }
     let sources = config.authorization.sources.iter().enumerate();
     for (index, it) in sources.filter(|it| it.1.enable) {
-        let key = format!("authorization.sources[{index}].http.cacertfile");
-        check_url(key, &it.http.url, &it.http.cacertfile);
+        let path = format!("authorization.sources[{index}]");
+        backend(&path, &it.http.url, &it.http, findings);
     }
     let otlp = &config.opentelemetry;
     if otlp.metrics.enable || otlp.logs.enable || !otlp.trace_topics.0.is_empty() {
-        let key = "opentelemetry.cacertfile".to_owned();
-        check_url(key, &otlp.endpoint, &otlp.cacertfile);
+        let key = "opentelemetry.cacertfile";
+        needs_https(key, &otlp.cacertfile, &otlp.endpoint, findings);
+    }
+}
+
+/// Checks the TLS files of the authenticator or ACL source at `path`, which requests `url`.
+fn backend(path: &str, url: &str, http: &HttpConfig, findings: &mut Findings<'_>) {
+    for (name, file) in [
+        ("cacertfile", &http.cacertfile),
+        ("certfile", &http.certfile),
+    ] {
+        needs_https(&format!("{path}.http.{name}"), file, url, findings);
+    }
+}
+
+fn needs_https(key: &str, file: &str, url: &str, findings: &mut Findings<'_>) {
+    if !file.is_empty() && url.starts_with("http://") {
+        findings.add(
+            key,
+            "needs an `https://` URL; without TLS, set it to `\"\"`",
+        );
     }
 }
 

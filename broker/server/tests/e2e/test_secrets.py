@@ -82,7 +82,7 @@ def connectors_with_secrets(address):
 def settings_with_secrets(address):
     own = {"certfile": pem("client.pem"), "keyfile": pem("client.key")}
     tls = {"certfile": pem("server.pem"), "keyfile": pem("server.key")}
-    sent = {"url": f"http://{address}/{QUERY}", "headers": HEADERS, "body": {"k": SENT, "token": SECRET}}
+    sent = {"url": f"https://{address}/{QUERY}", "headers": HEADERS, "body": {"k": SENT, "token": SECRET}}
     database = {"server": address, "password": SECRET} | own
     sentinel = {"redis_type": "sentinel", "sentinel": "m", "sentinel_password": SECRET}
     backends = {
@@ -108,7 +108,7 @@ def settings_with_secrets(address):
             "headers": {"x-honeycomb-team": SECRET},
             "metrics": {"enable": True, "interval": "1s"},
         },
-        "exhook.servers": [{"name": "s", "url": f"http://{address}", "failed_action": "ignore", "ssl": own}],
+        "exhook.servers": [{"name": "s", "url": f"https://{address}", "failed_action": "ignore", "ssl": own}],
         "actions.http.c": {"connector": "c", "parameters": parameters},
         "dashboard.users.ada": {"password_hash": f"$plain${SECRET}", "token_secret": SECRET},
     } | {f"connectors.{kind}.c": each for kind, each in connectors_with_secrets(address).items()}
