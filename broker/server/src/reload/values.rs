@@ -90,9 +90,9 @@ impl Reload {
         let values =
             Effective::set_by(values.filter_map(|(key, it)| Some((&**key, it.as_deref()?))));
         // A queue is listed as one value, in JSON.
-        let has_auto_overflow = values
-            .iter()
-            .any(|it| it.path.starts_with("queues.") && it.text.contains(r#""overflow":"auto""#));
+        let has_auto_overflow = values.iter().any(|it| {
+            it.path.starts_with("mq.declared.") && it.text.contains(r#""overflow":"auto""#)
+        });
         let is_set = |key: &str| {
             request.values.get(key).is_some_and(Option::is_some)
                 || values.iter().any(|it| it.path == key)

@@ -28,7 +28,7 @@ def test_a_cluster_reports_its_level_and_takes_no_limit_below_it(start, tmp_path
     assert refusal.returncode == 1 and "needs feature level 4" in refusal.stderr
 
     node.expect_log("config_refused.*overflow = auto")
-    queue = ("config", "set", "queues.declared.q")
+    queue = ("config", "set", "mq.declared.q")
     refusal = node.cli(*queue, "{ topic_filter = t, overflow = auto }", *config)
     assert refusal.returncode == 1 and "needs feature level 4" in refusal.stderr
     assert node.cli(*queue, "{ topic_filter = t, overflow = drop_oldest }", *config).returncode == 0

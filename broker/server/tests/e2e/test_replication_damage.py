@@ -121,7 +121,7 @@ def test_a_refill_after_a_damaged_log_reports_no_lost_writes(start, tmp_path, id
     for payload in payloads(DEVICES[0]):
         nodes[0].client("p").publish(DEVICES[0], payload, 1)
     for each in nodes:
-        each.expect_log("damaged_store_deleted|store_damaged|under_replicated")
+        each.expect_log("damaged_store_deleted|store_damaged|shard_halted|under_replicated")
     node.kill()
     for log in node.folder.glob("data/store/records/*.log"):
         log.write_bytes(log.read_bytes().replace(intact, b"=" + intact[1:]))

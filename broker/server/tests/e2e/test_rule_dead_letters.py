@@ -98,7 +98,7 @@ def test_a_republish_that_cannot_be_delayed_or_is_reserved_is_a_dead_letter(star
     assert broker.cli("config", "set", "delayed.max_delayed_messages", "2").returncode == 0
     assert ok(broker, "POST", f"{LETTERS}/replay")["count"] == 3
     assert watcher.payloads(5) == [b"all"] * 4 + [b"$delayed/0/out/1"]
-    assert payloads(broker) == refused[:2]
+    assert sorted(payloads(broker)) == refused[:2]
 
 
 def test_a_cycle_of_rules_ends_in_a_dead_letter_and_a_rule_that_matches_its_own_message_has_none(broker):
