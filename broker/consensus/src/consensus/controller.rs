@@ -127,13 +127,8 @@ pub(super) async fn run(consensus: Consensus) {
             // A majority is enough: a node that does not support the level is refused until it is upgraded.
             upgrade
         } else if let Some(CommittedMap { id, map, .. }) = current {
-            let proposals = handle_reports(
-                &mut controller,
-                &mut importers,
-                reports,
-                (id, map.as_ref()),
-                now,
-            );
+            let known = (id, map.as_ref());
+            let proposals = handle_reports(&mut controller, &mut importers, reports, known, now);
             let mut commands = Vec::new();
             controller.reconcile(&map, now, &mut commands);
             if commands.is_empty() && running.is_leader() {
