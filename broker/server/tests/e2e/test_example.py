@@ -40,7 +40,7 @@ FILES = {
     "users": "acme-7:$plain$open sesame\n",
     "users.csv": "user_id,password,is_superuser\n00:1a:2b,x,false\n",
     "jwt.secret": "x" * 32,
-    "acl": "allow user acme-7,device-1 publish a/b\n",
+    "acl": "allow user acme-7,device-1,device-7 publish a/b\n",
     "bans": "user mallory\n",
     "db.secret": "x\n",
     "keys": f"device-7:{KEY}\n",

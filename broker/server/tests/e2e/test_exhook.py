@@ -238,7 +238,9 @@ def test_a_message_is_not_acknowledged_while_its_authorization_server_is_down(br
 
 def test_an_ignored_failure_or_an_invalid_answer_is_no_denial(start, provider):
     answers = {"empty": proto.Valued(type="STOP_AND_RETURN"), "unknown": proto.Valued(type=7, bool_result=True)}
-    server = provider(["client.authorize"], OnClientAuthorize=lambda it, _: answers.get(it.topic, proto.Valued(type="IGNORE")))
+    server = provider(
+        ["client.authorize"], OnClientAuthorize=lambda it, _: answers.get(it.topic, proto.Valued(type="IGNORE"))
+    )
     broker = start({"authorization.no_match": "deny"})
     ok(broker, "POST", "/exhooks", server.settings(failed_action="ignore"))
     assert broker.client("c").subscribe("empty", "unknown", "other").codes == [0x83, 0x83, 0x87]

@@ -221,6 +221,7 @@ def test_an_emqx_configuration_keeps_its_users_and_rules(start, tmp_path):
     (tmp_path / "data" / "configs" / "cluster.hocon").write_text(
         """authentication = [{mechanism = password_based, backend = built_in_database
              bootstrap_file = "${EMQX_ETC_DIR}/users.csv", precondition = "regex_match(clientid, '^c|probe')"}]
+           authorization.no_match = allow
            bridges.webhook.w { url = "http://127.0.0.1:9", enable = false, body = "${payload}" }
            rule_engine.rules.r { sql = "SELECT * FROM \\"t\\"", actions = ["webhook:w"] }"""
     )

@@ -138,7 +138,7 @@ def test_a_plugin_that_traps_loops_or_allocates_fails_only_that_call(broker):
     assert (plugin["metrics"]["failures"], "on_" in plugin["running_status"][0]["last_failure"]) == (15, True)
     ok(broker, "PUT", "/plugins/guest", {"failed_action": "ignore"})
     assert echo(client, "Trap") == b"Trap"
-    broker.dial().connect("c", 0x87, user="u", password="Trap")
+    broker.dial().connect("c", 0x88, user="u", password="Trap")
 
 
 def test_access_hooks_decide_what_authenticators_and_acl_rules_leave_open(start):
