@@ -167,11 +167,11 @@ def discard(client):
     client.disconnect(0, {"session_expiry": 0})
 
 
-def wait_until_serving(nodes):
+def wait_until_serving(nodes, **arguments):
     """Waits until each of `nodes` has accepted a sample of persistent clients."""
     for index, node in enumerate(nodes):
         for number in range(12):
-            discard(connect(node, f"probe-{index}-{number}"))
+            discard(connect(node, f"probe-{index}-{number}", **arguments))
 
 
 def leader(nodes, client_id):

@@ -137,7 +137,7 @@ def test_another_account_gets_no_session_on_any_node_or_after_a_failover(start, 
     leader = replicated.leader(nodes, name)
     nodes.remove(leader)
     replicated.lose(leader)
-    replicated.wait_until_serving(nodes)
+    replicated.wait_until_serving(nodes, **BOB)
     for node in nodes:
         refuse(node)
     assert replicated.collect(nodes[0], name, 1, **ALICE) == ["queued"]

@@ -104,14 +104,22 @@ def test_a_queue_is_filtered_after_a_crash(files):
     expect_allowed(reader)
 
 
-def test_a_user_who_takes_a_session_over_gets_only_its_own_share(start):
-    broker = start({MODE: "exceptions", "authorization.sources": [{"type": "file", "rules": RULES}]})
-    anonymous, writer = broker.client("reader", **PERSISTENT), broker.client()
-    anonymous.subscribe(("t/#", 1))
+def test_a_user_who_takes_a_session_over_gets_only_its_own_share(start, request):
+    # The names of an HTTP service are no accounts, so the session can change hands.
+    service = Http(lambda _: {"result": "allow"})
+    request.addfinalizer(service.stop)
+    authenticator = {"authentication": [{"backend": "http", "http": {"url": service.url()}}]}
+    broker = start(authenticator | {MODE: "exceptions", "authorization.sources": [{"type": "file", "rules": RULES}]})
+
+    def reader(user):
+        return broker.client("reader", user=user, password=b"x", **PERSISTENT)
+
+    bob, writer = reader("bob"), broker.client(user="root", password=b"x")
+    bob.subscribe(("t/#", 1))
     publish_both(writer)
-    assert {anonymous.expect(wire.PUBLISH).payload for _ in range(2)} == {b"denied", b"allowed"}
-    expect_allowed(broker.client("reader", user="alice", **PERSISTENT))
-    bob = broker.client("reader", user="bob", **PERSISTENT)
+    assert {bob.expect(wire.PUBLISH).payload for _ in range(2)} == {b"denied", b"allowed"}
+    expect_allowed(reader("alice"))
+    bob = reader("bob")
     publish_both(writer)
     assert set(bob.payloads(2)) == {b"denied", b"allowed"}
 

@@ -55,7 +55,7 @@ def test_rules_hold_after_they_have_left_the_snapshot(start, tmp_path, shards):
     deny(broker, "users/alice", "b")
     assert denied(early, "a", "b", "x") == ["a", "b"]
     evict(broker)
-    assert [it["topic"] for it in ok(broker, "GET", "/clients/c/subscriptions")] == ["kept"]
+    assert broker.counter("client.revoked") == 2
     late = files.client("alice")
     assert (denied(early, "a", "b"), denied(late, "a", "b")) == (["a", "b"], ["b"])
     ok(broker, "DELETE", f"{ACL}/rules/users/alice")
@@ -136,7 +136,7 @@ def test_a_client_of_a_tenant_gets_the_rules_of_its_own_id(start, tmp_path):
     client.subscribe("b")
     deny(broker, "clients/c", "b")
     evict(broker)
-    assert ok(broker, "GET", "/clients/tenant:acme:c/subscriptions") == []
+    assert broker.counter("client.revoked") == 1
     assert denied(client, "a", "b") == ["b"]
 
 

@@ -38,7 +38,8 @@ fn a_denied_subscription_survives_a_crash_and_continues_when_it_is_allowed() {
     publish(&mut broker, "t/1", "withheld");
     assert!(broker.payloads(client).is_empty());
     assert_eq!(lost(&broker), 1);
-    let mut broker = Broker::stored(denying(DENIED), 2, broker.crash());
+    let disk = broker.store.take().expect("it has a store").crash();
+    let mut broker = Broker::stored(denying(DENIED), 2, disk);
     let client = broker.connect(&persistent(Version::V5, "c"));
     publish(&mut broker, "t/1", "withheld");
     change(&mut broker, &[]);
@@ -89,7 +90,7 @@ fn unsubscribing_from_a_denied_filter_does_not_release_its_queue() {
     broker.unsubscribe(client, "t/#");
     broker.puback(client, 1);
     assert!(broker.payloads(client).is_empty());
-    assert_eq!(broker.queued(), 0);
+    assert_eq!(broker.gauge(|it| it.queued_messages), 0);
 }
 
 #[test]
@@ -105,7 +106,11 @@ fn a_denied_member_takes_nothing_from_an_offline_one_on_any_shard() {
             publish(&mut broker, "t/1", "job");
         }
         assert!(broker.payloads(member).is_empty());
-        assert_eq!((broker.queued(), lost(&broker)), (8, 0), "{shards}, {home}");
+        assert_eq!(
+            (broker.gauge(|it| it.queued_messages), lost(&broker)),
+            (8, 0),
+            "{shards}, {home}"
+        );
         // The member returns to the group, and takes over what waits for the absent one.
         change(&mut broker, &["x"]);
         publish(&mut broker, "t/1", "job");

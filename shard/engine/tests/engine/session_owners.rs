@@ -70,7 +70,8 @@ fn a_session_is_kept_for_its_owner() {
                     log_in(&mut broker, ("ann", owner), false).expect("there is no session");
                 broker.subscribe(first, "t/#", Qos::AtLeastOnce);
                 if has_crashed {
-                    broker = Broker::stored(denying(&["x"]), 1, broker.crash());
+                    let disk = broker.store.take().expect("it has a store").crash();
+                    broker = Broker::stored(denying(&["x"]), 1, disk);
                 }
                 change(&mut broker, rules);
                 let second = log_in(&mut broker, next, clean_start);
