@@ -56,6 +56,7 @@ def test_rules_hold_after_they_have_left_the_snapshot(start, tmp_path, shards):
     assert denied(early, "a", "b", "x") == ["a", "b"]
     evict(broker)
     assert broker.counter("client.revoked") == 2
+    early.unsubscribe("a", "b")
     late = files.client("alice")
     assert (denied(early, "a", "b"), denied(late, "a", "b")) == (["a", "b"], ["b"])
     ok(broker, "DELETE", f"{ACL}/rules/users/alice")
