@@ -265,8 +265,10 @@ def test_a_repair_beside_intact_peers_brings_nothing_back(start, tmp_path, idle,
     else:
         start_and_heal(nodes, [node])
         assert_refilled(node)
-    assert not connect(node, ended).resumed
-    node.client("p").publish(delivered, "last", 1)
+    # Session Present would also be set by a connection attempt that was repeated because its partition moved.
+    store_session(node, ended, ("new", 1))
+    node.client("p").publish_many([(ended, "for the old subscription"), ("new", "last"), (delivered, "last")])
+    assert collect(node, ended, 1) == ["last"]
     assert collect(node, delivered, 1) == ["last"]
     for device in queued:
         assert collect(node, device, EACH) == payloads(device)
