@@ -77,7 +77,7 @@ def cross(broker, remote):
 @pytest.mark.parametrize(("protocol", "tls"), [("v3", False), ("v4", False), ("v5", True)])
 def test_messages_cross_to_and_from_mosquitto(broker, mosquitto, protocol, tls):
     server = f"mqtts://localhost:{mosquitto.tls_port}" if tls else f"{HOST}:{mosquitto.port}"
-    bridge(broker, {"server": server, "proto_ver": protocol} | LOGIN | trusted())
+    bridge(broker, {"server": server, "proto_ver": protocol} | LOGIN | (trusted() if tls else {}))
     cross(broker, mosquitto.client())
 
 
@@ -85,7 +85,8 @@ def test_messages_cross_to_and_from_mosquitto(broker, mosquitto, protocol, tls):
 def test_messages_cross_to_and_from_another_skein(start, scheme):
     port = free_port()
     broker, remote = start(), start(transports.settings(scheme, port))
-    bridge(broker, {"server": f"{scheme}://localhost:{port}", "proto_ver": "v5"} | trusted())
+    tls = {} if scheme == "ws" else trusted()
+    bridge(broker, {"server": f"{scheme}://localhost:{port}", "proto_ver": "v5"} | tls)
     cross(broker, remote.client("remote"))
 
 

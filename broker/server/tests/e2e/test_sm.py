@@ -42,13 +42,13 @@ def settings(certs, port, options=None, kind="ssl"):
     files = {
         "certfile": "server.pem",
         "keyfile": "server.key",
-        "cacertfile": "ca.pem",
         "sm.sign_certfile": "sm-sign.pem",
         "sm.sign_keyfile": "sm-sign.key",
         "sm.enc_certfile": "sm-enc.pem",
         "sm.enc_keyfile": "sm-enc.key",
-        "sm.cacertfile": "sm-ca.pem",
     }
+    if (options or {}).get("verify") == "verify_peer":
+        files |= {"cacertfile": "ca.pem", "sm.cacertfile": "sm-ca.pem"}
     options = {key: str(certs / name) for key, name in files.items()} | (options or {})
     path = f"listeners.{kind}.default"
     keys = {f"{path}.ssl_options.{key}": it for key, it in options.items() if it is not None}
