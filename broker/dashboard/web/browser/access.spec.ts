@@ -80,7 +80,7 @@ test("ACL changes cut off nothing until their effect was shown, and the tester f
 }) => {
   const client = await broker.connect({ clientId: "meter" });
   await client.subscribeAsync(["open/1", "closed/1"]);
-  const topics = async () => (await broker.api("GET", "/subscriptions")).data.map(({ topic }) => topic).sort();
+  const suspended = async () => (await broker.api("GET", "/metrics"))[0]["client.revoked"];
   await open(page, broker, "/authorization");
   await button(page, "Add source").click();
   await page.getByRole("button", { name: /^File/ }).click();
@@ -97,10 +97,10 @@ test("ACL changes cut off nothing until their effect was shown, and the tester f
   await button(page, "Enable the rules").click();
   await answer(page, "Apply", "revoked1 / 2Affected clients1 / 1", "Cancel");
   await client.publishAsync("closed/1", "", { qos: 1 });
-  expect(await topics()).toEqual(["closed/1", "open/1"]);
+  expect(await suspended()).toBe(0);
   await button(page, "Enable the rules").click();
   await answer(page, "Apply", "revoked1 / 2");
-  await expect.poll(topics).toEqual(["open/1"]);
+  await expect.poll(suspended).toBe(1);
   await button(page, "Delete").click();
   await answer(page, "Delete", "revoked1 / 1", "Cancel");
   await button(page, "Add rule").click();

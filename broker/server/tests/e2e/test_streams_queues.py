@@ -174,5 +174,5 @@ def test_the_acl_can_name_a_queue_or_a_stream(start, tmp_path):
     files.reload()
     absent = files.client("alice", "absent", **kept(wire.V5))
     await_stats(files.broker, QUEUE, readers=0)
-    assert ok(files.broker, "GET", "/clients/absent/subscriptions") == []
+    assert len(ok(files.broker, "GET", "/clients/absent/subscriptions")) == 1, "it stays, and reads nothing"
     assert files.client("op").subscribe(("$queue/s", 1)).code == 1
