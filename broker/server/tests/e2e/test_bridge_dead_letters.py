@@ -241,6 +241,8 @@ def test_a_backup_has_the_queue_and_the_command_line_manages_it(start, target):
     shutil.copytree(source.folder / "data/archives", broker.folder / "data/archives")
     run(broker, "data", "backup", "restore", name)
     again(broker, False)
+    run(broker, "data", "confirm")
+    until(lambda: "broker_ready" in broker.log().partition("copy_confirmed")[2], "the copy restarts", 60, 0.1)
 
     def letters(*arguments):
         return run(broker, "actions", "dead-letters", *arguments, "http:a").splitlines()
