@@ -7,7 +7,7 @@ import ssl
 import pytest
 
 import transports
-from bridges import await_status, call, connector, ok
+from bridges import OPEN_ACCESS, await_status, call, connector, ok
 from broker import HOST, free_port, until
 from raw import DEADLINE, Closed, RawClient
 from replicated import form
@@ -147,7 +147,9 @@ def test_a_remote_client_needs_a_rule_to_read_system_topics(start):
     with broker.client("stored", **kept) as stored:
         stored.subscribe((events, 0))
     with remote("stored", **kept) as stored:
-        assert list(stored.subscribe(("$SYS/#", 0), ("$share/g/$SYS/#", 0), ("a", 0)).codes) == [NOT_AUTHORIZED] * 2 + [0]
+        assert list(stored.subscribe(("$SYS/#", 0), ("$share/g/$SYS/#", 0), ("a", 0)).codes) == [NOT_AUTHORIZED] * 2 + [
+            0
+        ]
         broker.client("watched").close()
         assert watcher.message().topic.endswith("/watched/connected")
         stored.quiet()
@@ -160,6 +162,12 @@ def test_a_remote_client_needs_a_rule_to_read_system_topics(start):
         assert monitor.subscribe((events, 0)).codes[0] == 0
         broker.client("watched")
         assert monitor.message().topic.endswith("/watched/connected")
+        assert watcher.message().topic.endswith("/watched/connected")
+        ok(broker, "PUT", "/configs", {"authorization.sources": []}, OPEN_ACCESS)
+        until(lambda: 'client="monitor"' in broker.log(), "the subscription is denied")
+        broker.client("watched")
+        assert watcher.message().topic.endswith("/watched/connected")
+        monitor.quiet()
 
 
 def test_a_masked_request_is_kept_when_it_is_written_back(broker):

@@ -41,7 +41,7 @@ async function edit({ id, type, name }: Listener) {
     initial,
     fields: (inputs) => fields(inputs, true),
     submit: (request) => {
-      const changes = changedValues(fields(request), initial, request);
+      const changes = changedValues([...fields(initial), ...fields(request)], initial, request);
       if (changes.max_connections === null) changes.max_connections = "infinity";
       const body = Object.entries(changes).map(([key, value]) => [key, value ?? ""]);
       return body.length > 0 && send("PUT", url`/listeners/${id}`, Object.fromEntries(body));
