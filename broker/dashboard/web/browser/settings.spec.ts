@@ -66,7 +66,6 @@ test("a setting that waits for a restart is marked, and can be discarded", async
 });
 
 test("an overridden ACL of the file shows on every page, and the override can be dropped", async ({ page, broker }) => {
-  await broker.api("POST", "/authorization/sources", { type: "built_in_database" });
   await broker.api("PUT", "/configs", { "authorization.no_match": "deny" });
   writeFileSync(join(broker.folder, "skein.conf"), "authorization.no_match = allow");
   await broker.api("PUT", "/config/reload");
