@@ -1,1 +1,0 @@
-import{_ as e,i}from"./react-DYWgMCO9.js";import{ht as n}from"./states-OHzWDpKK.js";var r=e(),t=({id:e=``,tab:t,label:a=e})=>r.jsx(i,{to:n`/clients/detail?id=${e}`+(t?`&tab=${t}`:``),title:e,children:a}),a=e=>({3:`MQTT 3.1`,4:`MQTT 3.1.1`,5:`MQTT 5`})[e??0];export{a as n,t};

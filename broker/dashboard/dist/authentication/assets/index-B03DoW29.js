@@ -1,0 +1,1 @@
+import "../../assets/index-B03DoW29.js";

@@ -1,1 +1,0 @@
-import "../../assets/index-0AEcK8i9.js";
