@@ -1,7 +1,7 @@
 //! Detects a change that ends authentication or the ACL.
 
 use anyhow::bail;
-use broker_access::Anonymous;
+use broker_access::Anonymous::{self, Anywhere, Loopback, Nowhere};
 use broker_config::{Config, Listener};
 use broker_control::{ConfigChange, UNCONFIRMED};
 
@@ -15,13 +15,17 @@ pub(super) fn ended(before: &Config, after: &Config) -> Vec<String> {
             "authentication ends: no authenticator is left, so no password is checked".to_owned(),
         );
     } else {
-        let was_protected = |listener: &Listener| {
-            let mut former = before.listening();
-            former.any(|it| it.path() == listener.path() && requires_credentials(before, it))
+        let is_opened = |listener: &&Listener| {
+            let former = before.listening().find(|it| it.path() == listener.path());
+            let former = former.map(|it| anonymous_on(before, it));
+            matches!(
+                (former, anonymous_on(after, listener)),
+                (Some(Nowhere), Loopback | Anywhere) | (Some(Loopback), Anywhere)
+            )
         };
         let opened: Vec<_> = after
             .listening()
-            .filter(|it| !requires_credentials(after, it) && was_protected(it))
+            .filter(is_opened)
             .map(ToString::to_string)
             .collect();
         if !opened.is_empty() {
@@ -53,12 +57,20 @@ pub(super) fn check_confirmed(
     Ok(())
 }
 
-fn requires_credentials(config: &Config, listener: &Listener) -> bool {
-    let name = listener.to_string();
-    let has_own_chain = config.listeners_with_own_chain().any(|it| it == name);
-    let has_chain =
-        !config.authentication.is_empty() && access::anonymous(config) != Anonymous::Anywhere;
-    listener.config.enable_authn && (has_own_chain || has_chain)
+/// Where the clients of a listener can connect from without credentials.
+///
+/// The default of a broker without authenticators counts as `Anywhere`, because it has no authentication that could end.
+fn anonymous_on(config: &Config, listener: &Listener) -> Anonymous {
+    let (name, anonymous) = (listener.to_string(), access::anonymous(config));
+    if !listener.config.enable_authn {
+        Anywhere
+    } else if config.listeners_with_own_chain().any(|it| it == name) {
+        Nowhere
+    } else if anonymous == Loopback && config.authentication.is_empty() {
+        Anywhere
+    } else {
+        anonymous
+    }
 }
 
 #[cfg(test)]
@@ -70,6 +82,8 @@ mod tests {
     const DISABLED_ACL: (&str, &str) = (ACL.0, "[{type = built_in_database, enable = false}]");
     const ALLOW: (&str, &str) = ("AUTHORIZATION__NO_MATCH", "allow");
     const ANONYMOUS: (&str, &str) = ("AUTHENTICATION_SETTINGS__ALLOW_ANONYMOUS", "true");
+    const LOCAL: (&str, &str) = (ANONYMOUS.0, "loopback");
+    const CLOSED: (&str, &str) = (ANONYMOUS.0, "false");
     const OPEN: (&str, &str) = ("LISTENERS__TCP__DEFAULT__ENABLE_AUTHN", "false");
 
     fn ended_by(before: &[(&str, &str)], after: &[(&str, &str)]) -> Vec<String> {
@@ -92,7 +106,7 @@ mod tests {
         );
         assert_eq!(ended_by(&[ACL], &[DISABLED_ACL, ALLOW]), ["the ACL ends"]);
         assert!(ended_by(&[ACL], &[DISABLED_ACL]).is_empty());
-        for setting in [ANONYMOUS, OPEN] {
+        for setting in [ANONYMOUS, LOCAL, OPEN] {
             assert_eq!(
                 ended_by(&[USERS], &[USERS, setting]),
                 ["authentication ends on tcp:default"]
@@ -100,5 +114,9 @@ mod tests {
             assert!(ended_by(&[], &[setting]).is_empty());
             assert!(ended_by(&[USERS, setting], &[USERS, ACL, setting]).is_empty());
         }
+        assert_eq!(ended_by(&[USERS, LOCAL], &[USERS, ANONYMOUS]).len(), 1);
+        assert!(ended_by(&[USERS, ANONYMOUS], &[USERS, LOCAL]).is_empty());
+        // Such a broker admits only clients with a certificate or a pre-shared key.
+        assert_eq!(ended_by(&[CLOSED], &[ANONYMOUS]).len(), 1);
     }
 }
