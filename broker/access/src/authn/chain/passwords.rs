@@ -257,9 +257,13 @@ impl Chain {
     /// The users of files that `after` no longer has, or no longer as superusers.
     #[must_use]
     pub fn users_revoked_by(&self, after: &Self) -> Vec<Box<str>> {
+        // A name can be in several files, and a client may have logged in by any of them.
         let is_kept = |name: &str, before: &User| {
-            let mut found = after.user_lists().filter_map(|users| users.find(name));
-            found.any(|user| user.superuser || !before.superuser)
+            let count = |chain: &Self| {
+                let found = chain.user_lists().filter_map(|users| users.find(name));
+                found.filter(|it| it.superuser || !before.superuser).count()
+            };
+            count(after) >= count(self)
         };
         let users = self.user_lists().flat_map(Users::iter);
         let revoked = users.filter(|(name, user)| !is_kept(name, user));
