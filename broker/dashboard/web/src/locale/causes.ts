@@ -26,10 +26,7 @@ const causes = (): Record<Schemas["TroubleCause"], Explanation> => ({
   ],
   limit_reached: [t("Limit reached"), t("A message or subscription was refused.")],
   subscribe_denied: [t("Subscribe denied"), t("Test the topic under Authorization to see which rule decides.")],
-  subscription_revoked: [
-    t("Subscription revoked"),
-    t("The ACL denies it. It delivers again once the ACL allows it."),
-  ],
+  subscription_revoked: [t("Subscription revoked"), t("The ACL denies it. It delivers again once the ACL allows it.")],
   delivery_filtered: [t("Delivery filtered"), t("Test the topic under Authorization to see which rule decides.")],
   tcp_closed: [t("Connection lost"), t("The client or the network closed it without a DISCONNECT.")],
   keepalive_timeout: [
