@@ -229,7 +229,7 @@ async fn a_lossy_recovery_opens_the_partitions_only_after_the_imports() {
     sleep(Duration::from_secs(10)).await;
     Box::pin(cluster.node(A).recover()).await.unwrap();
     let recovered = cluster.map(A).unwrap().id;
-    let awaited = || Vec::from_iter(cluster.map(A).unwrap().map.importing());
+    let awaited = || cluster.map(A).unwrap().map.importing().collect::<Vec<_>>();
     cluster.beat(&[A], Some(recovered)).await;
     assert_eq!(awaited(), [id(A)]);
     let imported = report(A, Some(recovered), vec![Command::Imported(id(A))]);
