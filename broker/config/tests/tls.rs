@@ -13,7 +13,7 @@ fn value<'a>(loaded: &'a Loaded, path: &str) -> &'a str {
 
 #[test]
 fn a_ca_file_turns_tls_on_unless_that_is_written_as_off() {
-    let text = r#"
+    let text = r"
 authentication = [
   {backend = redis, database.cacertfile = ca}
   {backend = redis, database {cacertfile = ca, ssl = false}}
@@ -22,7 +22,7 @@ authentication = [
 gateway.stomp.authentication = [{backend = ldap, ldap {base_dn = b, cacertfile = ca}}]
 authorization.sources = [{type = mysql, database {certfile = c, keyfile = k}}]
 connectors.mqtt.a {server = h, ssl.cacertfile = ca}
-"#;
+";
     let loaded = read("tls-implied", text).unwrap();
     for (path, expected) in [
         ("authentication[0].database.ssl", "true"),
