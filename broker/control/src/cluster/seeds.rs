@@ -90,7 +90,9 @@ impl SeedResolver {
     pub(super) async fn run(mut self, found: mpsc::Sender<Vec<SocketAddr>>) {
         loop {
             let addresses = self.look_up().await;
+            // A source that has named no node yet says nothing about the others.
             let is_only_seed = self.unresolved.is_empty()
+                && self.file.as_ref().is_none_or(|it| !it.seeds().is_empty())
                 && addresses.iter().all(|it| *it == self.nodes.own.address);
             self.nodes
                 .is_only_seed

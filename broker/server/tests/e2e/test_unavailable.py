@@ -190,12 +190,14 @@ def test_in_a_cluster_nothing_unchecked_is_admitted_acknowledged_or_revoked(star
         service.stop()
 
 
-def test_a_new_node_that_reaches_no_seed_refuses_the_clients_of_gateways(start, tmp_path, idle):
+@pytest.mark.parametrize("source", ["seeds", "seeds_file"])
+def test_a_new_node_that_reaches_no_seed_refuses_the_clients_of_gateways(start, tmp_path, idle, source):
     key, port = tmp_path / "cluster.key", free_port()
     assert idle.cli("cluster", "keygen", str(key)).returncode == 0
-    cluster = {"cluster.key_file": str(key), "cluster.bind": f"{HOST}:{port}", "cluster.seeds": f"127.0.0.9:{port}"}
+    seeds = f"127.0.0.9:{port}" if source == "seeds" else str(tmp_path / "missing")
+    cluster = {"cluster.key_file": str(key), "cluster.bind": f"{HOST}:{port}", f"cluster.{source}": seeds}
     node = start(cluster | listeners(0) | {"cluster.join_wait": "1ms"}, ready=False)
-    node.expect_log("denied|refused")
+    node.expect_log("denied|refused|seeds_not_read")
     until(lambda: "cluster_awaited" in node.log(), "it waits for the cluster")
     assert_logins([node] * 3, "secret", 0x88, "5.03")
     assert mqtt_sn(node) == [1]
