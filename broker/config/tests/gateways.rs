@@ -50,3 +50,24 @@ fn mistakes_name_their_key() {
         assert!(error.contains(expected), "{text}: {error}");
     }
 }
+
+/// A device has had its acknowledgement, so the gateway needs the broker's to repeat a refused report.
+#[test]
+fn lwm2m_reports_are_acknowledged_by_default() {
+    let loaded = load(
+        None,
+        [("SKEIN__GATEWAY".to_owned(), "{lwm2m {}}".to_owned())],
+    )
+    .unwrap();
+    for (name, qos) in [
+        ("command", "0"),
+        ("notify", "1"),
+        ("register", "1"),
+        ("response", "1"),
+        ("update", "1"),
+    ] {
+        let path = format!("gateway.lwm2m.translators.{name}.qos");
+        let value = loaded.values.iter().find(|it| it.path == path);
+        assert_eq!(value.expect(&path).text, qos);
+    }
+}

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 
 pub use coap::{BlockwiseConfig, CoapConfig};
 pub use lwm2m::{
-    BootstrapConfig, Lwm2mBlockwiseConfig, Lwm2mConfig, Lwm2mTopicConfig, Lwm2mTopicsConfig,
+    BootstrapConfig, Lwm2mBlockwiseConfig, Lwm2mCommandsConfig, Lwm2mConfig, Lwm2mReportsConfig,
+    Lwm2mTopicsConfig,
 };
 pub use mqtt_sn::{MqttSnConfig, PredefinedTopicConfig};
 pub use stomp::{StompConfig, StompFrameConfig};

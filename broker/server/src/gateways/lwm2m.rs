@@ -4,7 +4,7 @@ use std::fs;
 use std::sync::Arc;
 
 use broker_config::value::UpdateCondition;
-use broker_config::{BootstrapConfig, Lwm2mConfig, Lwm2mTopicConfig};
+use broker_config::{BootstrapConfig, Lwm2mConfig, Lwm2mReportsConfig};
 use shard_gateway::Gateway;
 use shard_gateway::lwm2m::{Bootstrap, Lwm2m, Objects, Topic};
 use wire_message::{FilterRef, Qos, TopicRef};
@@ -16,6 +16,7 @@ pub(super) fn gateway(config: &Lwm2mConfig) -> Result<Arc<dyn Gateway>, String> 
         return Err("lifetime_min is greater than lifetime_max".to_owned());
     }
     let topics = &config.translators;
+    let reports = |name, it: &Lwm2mReportsConfig, default| topic(name, &it.topic, it.qos, default);
     Ok(Arc::new(Lwm2m {
         objects: objects(&config.xml_dir).map_err(|cause| format!("xml_dir: {cause}"))?,
         lifetime_min: config.lifetime_min.0,
@@ -25,22 +26,18 @@ pub(super) fn gateway(config: &Lwm2mConfig) -> Result<Arc<dyn Gateway>, String> 
         publish_every_update: config.update_msg_publish_condition == UpdateCondition::Always,
         bind_endpoint_name: config.bind_endpoint_name,
         block_size_max: config.blockwise.max_block_size.into(),
-        command: topic("command", &topics.command, "dn/#")?,
-        response: topic("response", &topics.response, "up/resp")?,
-        notify: topic("notify", &topics.notify, "up/notify")?,
-        register: topic("register", &topics.register, "up/resp")?,
-        update: topic("update", &topics.update, "up/resp")?,
+        command: topic("command", &topics.command.topic, topics.command.qos, "dn/#")?,
+        response: reports("response", &topics.response, "up/resp")?,
+        notify: reports("notify", &topics.notify, "up/notify")?,
+        register: reports("register", &topics.register, "up/resp")?,
+        update: reports("update", &topics.update, "up/resp")?,
         bootstrap: bootstrap(&config.bootstrap)?,
         validation: validation(config.validate_address),
     }))
 }
 
-fn topic(name: &str, config: &Lwm2mTopicConfig, default: &str) -> Result<Topic, String> {
-    let text = if config.topic.is_empty() {
-        default
-    } else {
-        &config.topic
-    };
+fn topic(name: &str, written: &str, qos: u8, default: &str) -> Result<Topic, String> {
+    let text = if written.is_empty() { default } else { written };
     let invalid = |cause: &dyn std::fmt::Display| format!("translators.{name}.topic: {cause}");
     wire_message::check_text(text.as_bytes()).map_err(|cause| invalid(&cause))?;
     if name == "command" {
@@ -50,7 +47,7 @@ fn topic(name: &str, config: &Lwm2mTopicConfig, default: &str) -> Result<Topic, 
     }
     Ok(Topic {
         topic: text.to_owned(),
-        qos: Qos::from_bits(config.qos).unwrap_or_default(),
+        qos: Qos::from_bits(qos).unwrap_or_default(),
     })
 }
 

@@ -43,25 +43,35 @@ section! {
     /// The topics of a device.
     pub struct Lwm2mTopicsConfig {
         /// Commands.
-        command: Lwm2mTopicConfig,
+        command: Lwm2mCommandsConfig,
         /// Responses to commands.
-        response: Lwm2mTopicConfig,
+        response: Lwm2mReportsConfig,
         /// Notifications and Send.
-        notify: Lwm2mTopicConfig,
+        notify: Lwm2mReportsConfig,
         /// Registrations and bootstrap requests.
-        register: Lwm2mTopicConfig,
+        register: Lwm2mReportsConfig,
         /// Registration updates.
-        update: Lwm2mTopicConfig,
+        update: Lwm2mReportsConfig,
     }
 }
 
 section! {
-    /// One topic of a device.
-    pub struct Lwm2mTopicConfig {
-        /// Topic below the mount point; `${endpoint_name}` is replaced. Empty: `dn/#` for commands, `up/notify` for notifications, else `up/resp`.
+    /// The subscription of a device to its commands.
+    pub struct Lwm2mCommandsConfig {
+        /// Topic filter below the mount point; `${endpoint_name}` is replaced. Empty: `dn/#`.
         topic: String = "",
         /// Quality of service.
         qos: u8 = "0"; in "0..2",
+    }
+}
+
+section! {
+    /// The topic for one kind of reports of a device.
+    pub struct Lwm2mReportsConfig {
+        /// Topic below the mount point; `${endpoint_name}` is replaced. Empty: `up/notify` for notifications, else `up/resp`.
+        topic: String = "",
+        /// Quality of service. At 1 or 2, the gateway repeats a report that the broker cannot accept yet.
+        qos: u8 = "1"; in "0..2",
     }
 }
 
