@@ -100,6 +100,8 @@ def test_a_wrong_password_is_a_status_and_loses_nothing(cluster, start, mechanis
 def test_tls_verifies_the_server(cluster, start):
     bridge = producer(start, settings(cluster(tls=True)) | {"ssl.enable": True})
     bridge.reports("certificate verify failed", "connectors")
+    bridge.restart(settings(cluster(tls=True)) | {"ssl.cacertfile": "# Emptied.\n# It trusts nobody.\n"})
+    bridge.reports("no server is trusted", "connectors")
 
 
 def test_tls_trusts_the_same_system_cas_as_other_connectors(cluster, start, tmp_path):
