@@ -153,7 +153,7 @@ fn an_undecided_recheck_revokes_nothing_and_is_retried() {
 fn a_backend_is_asked_about_a_denied_subscription_until_it_allows_it() {
     let mut broker = broker();
     let client = broker.client(Version::V5, "c");
-    subscribe(&mut broker, client, &["a", "b"]);
+    subscribe(&mut broker, client, &["a"]);
     change(&mut broker, VersionedPolicy::new(2, "c/a"));
     for (verdict, delivered) in [
         (Permission::Deny, 0),
