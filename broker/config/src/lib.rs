@@ -66,7 +66,7 @@ pub use origin::Origin;
 pub use overrides::Override;
 pub use read::{open_regular, read_bytes, read_regular_text, read_text, text_of};
 pub use reference::reference_page;
-pub use restore::{PresentSettings, RestoreMode, RestorePlan};
+pub use restore::{PresentSettings, RestoreMode, RestorePlan, access_files};
 pub use secrets::{REDACTED, for_viewer, is_masked, redacted, restore_secrets, scrubbed};
 pub use section::*;
 pub use snapshot::FileSnapshot;

@@ -1,25 +1,32 @@
 //! What the restore of an archive does to the run-time settings.
 //!
-//! Access control keeps its present state, because an older one may admit somebody who was locked out since. Only deleted
-//! authenticators and ACL sources return.
+//! Access control keeps its present state, because an older one may admit somebody who was locked out since. Only a list
+//! of authenticators or ACL sources that is empty by now returns.
 
 use core::fmt;
+use std::path::Path;
 
 use serde_json::Value;
 
 use crate::{Change, Changes, FileSnapshot, Scope, is_at_or_below, written_values};
 
-/// The sections that decide who may connect, and what it may do.
-const ACCESS: [&str; 10] = [
+/// The settings that decide who may connect, and what it may do.
+const ACCESS: [&str; 16] = [
     "api",
     "authentication",
+    "authentication_settings",
     "authorization",
+    "auto_subscribe",
     "banned",
+    "cluster",
     "dashboard",
     "exhook",
+    "flapping_detect",
     "gateway",
     "listeners",
+    "mqtt.client_attrs_init",
     "plugins",
+    "prometheus",
     "tenants",
 ];
 
@@ -128,6 +135,38 @@ impl fmt::Display for RestorePlan {
     }
 }
 
+/// The files in `data_dir` that the access settings name, such as user files and CRLs, relative to it. A restore keeps them too.
+#[must_use]
+pub fn access_files(
+    data_dir: &Path,
+    file: Option<&FileSnapshot>,
+    present: &Changes,
+    environment: impl IntoIterator<Item = (String, String)>,
+) -> Vec<String> {
+    let Ok(data_dir) = data_dir.canonicalize() else {
+        return Vec::new();
+    };
+    let in_data_dir = |text: &str| {
+        let path = Path::new(text.trim().trim_start_matches("file://"));
+        let path = path.canonicalize().ok().filter(|it| it.is_file())?;
+        Some(path.strip_prefix(&data_dir).ok()?.to_str()?.to_owned())
+    };
+    let no_file = FileSnapshot::default();
+    let values = written_values(file.unwrap_or(&no_file), present, environment);
+    let mut unvisited: Vec<&Value> = ACCESS.iter().map(|key| &values[*key]).collect();
+    let mut files = Vec::new();
+    while let Some(value) = unvisited.pop() {
+        match value {
+            Value::Object(fields) => unvisited.extend(fields.values()),
+            Value::Array(items) => unvisited.extend(items),
+            // A list can be written as "a,b".
+            Value::String(text) => files.extend(text.split(',').filter_map(in_data_dir)),
+            Value::Null | Value::Bool(_) | Value::Number(_) => {}
+        }
+    }
+    files
+}
+
 fn is_access(key: &str) -> bool {
     ACCESS.iter().any(|section| is_at_or_below(key, section))
 }
@@ -163,7 +202,8 @@ fn merged(
     merged
 }
 
-/// Puts the authenticators and ACL sources of the archive that `changes` lack back into their lists.
+/// Gives an empty list of authenticators or ACL sources the entries of the archive. Any other list stays, because a further entry
+/// could admit whom the present ones refuse.
 fn return_deleted_providers(changes: &mut Changes, file: &FileSnapshot, archived: &Changes) {
     let values = |changes: &Changes| written_values(file, changes, []);
     let (now, then) = (values(changes), values(archived));
@@ -177,10 +217,11 @@ fn return_deleted_providers(changes: &mut Changes, file: &FileSnapshot, archived
                 .or_else(|| found.as_array().cloned())
                 .unwrap_or_default()
         };
-        let entries = with_deleted(list(&now), list(&then));
+        let entries = list(&then);
         let mut all = changes.0.iter().chain(&archived.0);
         let origin = all.find(|(other, _)| is_at_or_below(&key, other));
-        let Some((_, origin)) = origin.filter(|_| entries != list(&now)) else {
+        let is_emptied = list(&now).is_empty() && !entries.is_empty();
+        let Some((_, origin)) = origin.filter(|_| is_emptied) else {
             continue;
         };
         let change = Change {
@@ -194,45 +235,6 @@ fn return_deleted_providers(changes: &mut Changes, file: &FileSnapshot, archived
             changes.set(key, change);
         }
     }
-}
-
-/// The `present` entries, and those of the archive that have no equal or edited successor, each after its predecessor.
-fn with_deleted(present: Vec<Value>, archived: Vec<Value>) -> Vec<Value> {
-    // Each entry, with the index of the archived one that it stems from.
-    let mut entries: Vec<(Value, Option<usize>)> =
-        present.into_iter().map(|entry| (entry, None)).collect();
-    for must_be_equal in [true, false] {
-        for (index, old) in archived.iter().enumerate() {
-            let is_successor =
-                |new: &Value| new == old || (!must_be_equal && kind(new) == kind(old));
-            if entries.iter().all(|it| it.1 != Some(index))
-                && let Some(entry) = entries
-                    .iter_mut()
-                    .find(|it| it.1.is_none() && is_successor(&it.0))
-            {
-                entry.1 = Some(index);
-            }
-        }
-    }
-    let mut next = 0;
-    for (index, old) in archived.into_iter().enumerate() {
-        let found = entries.iter().position(|it| it.1 == Some(index));
-        if found.is_none() {
-            entries.insert(next, (old, None));
-        }
-        next = found.unwrap_or(next) + 1;
-    }
-    entries.into_iter().map(|it| it.0).collect()
-}
-
-/// The fields of an authenticator or ACL source that no edit changes.
-fn kind(entry: &Value) -> [&str; 3] {
-    let fields = [
-        ("mechanism", "password_based"),
-        ("backend", "file"),
-        ("type", ""),
-    ];
-    fields.map(|(name, default)| entry[name].as_str().unwrap_or(default))
 }
 
 /// The names of the objects in an object.
@@ -269,8 +271,6 @@ fn outside_systems(values: &Value) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::Origin;
     use crate::document::parse_value;
@@ -346,18 +346,33 @@ mod tests {
     }
 
     #[test]
-    fn deleted_entries_return_to_their_places_and_edited_ones_stay() {
-        let entry = |kind: &str, version: u8| json!({"type": kind, "version": version});
-        let [first, second, edited] = [entry("http", 1), entry("http", 2), entry("file", 2)];
-        let archived = vec![
-            first.clone(),
-            second.clone(),
-            entry("file", 1),
-            entry("ldap", 1),
-        ];
-        let present = vec![second.clone(), edited.clone(), entry("redis", 1)];
-        let expected = [first, second, edited, entry("ldap", 1), entry("redis", 1)];
-        assert_eq!(with_deleted(present, archived), expected);
+    fn nothing_returns_that_admits_more() {
+        let archived = changes(&[
+            ("authentication", "[{mechanism = jwt}, {backend = http}]"),
+            ("authentication_settings.allow_anonymous", "true"),
+            ("authorization.sources", "[{type = file}, {type = http}]"),
+            ("auto_subscribe.topics", "[{topic = secret}]"),
+            ("cluster.tls.required", "false"),
+            ("prometheus.enable_basic_auth", "false"),
+        ]);
+        let present = changes(&[
+            ("authentication", "[{backend = http}]"),
+            ("authorization.sources", "[{type = http}]"),
+        ]);
+        let plan = plan("{}", &present, &archived, MERGE);
+        assert_eq!((plan.changes, plan.kept.len()), (present, 6));
+    }
+
+    #[test]
+    fn only_the_files_of_access_settings_are_kept() {
+        // Tests run in the folder of the crate.
+        let present = changes(&[
+            ("authentication", r#"[{file = "src/lib.rs"}]"#),
+            ("banned.file", r#""Cargo.toml""#),
+            ("log.file.path", r#""src/restore.rs""#),
+        ]);
+        let files = access_files(Path::new("src"), None, &present, []);
+        assert_eq!(files, ["lib.rs"]);
     }
 
     #[test]

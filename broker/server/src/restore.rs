@@ -18,7 +18,11 @@ pub(crate) fn restore(file: Option<&Path>, config: &Config) -> bool {
     let before = read_changes(data_dir);
     let merging =
         |archived: Option<&[u8]>, restore: &PendingRestore| merge(file, config, archived, restore);
-    if !broker_control::restore_scheduled_archive(data_dir, merging) {
+    let access_files = || {
+        let written = FileSnapshot::of(file, environment()).ok();
+        broker_config::access_files(data_dir, written.as_ref(), &before, environment())
+    };
+    if !broker_control::restore_scheduled_archive(data_dir, access_files, merging) {
         return false;
     }
     let after = read_changes(data_dir);

@@ -5,7 +5,7 @@ use std::io::{self, BufReader, Seek as _, Write};
 use std::path::Path;
 
 use broker_config::{
-    CHANGES_FILE, Changes, FileSnapshot, PresentSettings, RestoreMode, RestorePlan,
+    CHANGES_FILE, Changes, FileSnapshot, PresentSettings, RestoreMode, RestorePlan, access_files,
 };
 use serde_json::{Value, json};
 use store_archive::FAMILIES;
@@ -35,8 +35,15 @@ pub(super) fn data_import(
     let mut archive = open_verified(&arguments.from)?;
     let data_dir = folder.data_dir.as_path();
     let (mut done, present) = (None, settings(data_dir));
+    let environment: Vec<_> = environment.into_iter().collect();
+    let (file, mode) = (
+        config_file(arguments, &environment),
+        mode(arguments, data_dir),
+    );
+    let (file, present) = (file.as_ref(), present.as_ref());
     let plan_for = |archived: Option<&Changes>| {
-        plan(arguments, data_dir, present.as_ref(), archived, environment)
+        let archived = archived.cloned().unwrap_or_default();
+        RestorePlan::new(file, present, &archived, mode, environment.clone())
     };
     let (plan, is_copy) = if arguments.dry_run {
         let found = inspect(data_dir, &mut archive, CHANGES_FILE);
@@ -47,15 +54,14 @@ pub(super) fn data_import(
             is_copy,
         )
     } else {
-        let (imported, state) = run(folder, arguments, &mut archive, present.is_some())?;
+        let kept = kept_files(arguments, data_dir, file, present, &environment);
+        let (imported, state) = run(folder, arguments, &mut archive, &kept)?;
         let withheld = state.withheld.get(CHANGES_FILE).map(Vec::as_slice);
         // Without present settings, the import has written those of the archive.
-        let archived = present
-            .as_ref()
-            .map_or_else(|| settings(data_dir), |_| withheld.and_then(parse));
+        let archived = present.map_or_else(|| settings(data_dir), |_| withheld.and_then(parse));
         let plan = plan_for(archived.as_ref());
         let failed = |error: io::Error| CliError::file("write to", data_dir, &error);
-        if present.as_ref().is_some_and(|it| *it != plan.changes) {
+        if present.is_some_and(|it| *it != plan.changes) {
             write_settings(data_dir, &plan.changes).map_err(failed)?;
         }
         if arguments.confirm {
@@ -71,7 +77,7 @@ pub(super) fn data_import(
         summary["settings_restored"] = json!(plan.restored);
         summary["settings_removed"] = json!(plan.removed);
         summary["settings_kept"] = json!(plan.kept);
-        let replaced = present.as_ref().map(|it| it.keys_not_in(&plan.changes));
+        let replaced = present.map(|it| it.keys_not_in(&plan.changes));
         summary["settings_replaced"] = json!(replaced.unwrap_or_default());
         summary["outside_systems"] = json!(plan.outside);
         summary["unconfirmed_copy"] = json!(is_copy);
@@ -89,12 +95,33 @@ pub(super) fn data_import(
     Ok(Outcome::Done)
 }
 
-/// Imports all but the run-time settings of a directory that has some.
+/// The files that the import must not overwrite: the run-time settings, which are merged, and those of access control.
+fn kept_files(
+    arguments: &ImportArguments,
+    data_dir: &Path,
+    file: Option<&FileSnapshot>,
+    present: Option<&Changes>,
+    environment: &[(String, String)],
+) -> Vec<String> {
+    let mut kept: Vec<String> = present.iter().map(|_| CHANGES_FILE.to_owned()).collect();
+    if arguments.replace && !arguments.include_access {
+        let present = present.cloned().unwrap_or_default();
+        kept.extend(access_files(
+            data_dir,
+            file,
+            &present,
+            environment.iter().cloned(),
+        ));
+    }
+    kept
+}
+
+/// Imports all but the `kept` files.
 fn run(
     folder: &DataFolder,
     arguments: &ImportArguments,
     archive: &mut BufReader<File>,
-    has_settings: bool,
+    kept: &[String],
 ) -> Result<(Imported, RestoredState), CliError> {
     let [existing, entries] = [arguments.replace, arguments.include_access].map(|replaces| {
         if replaces {
@@ -103,32 +130,27 @@ fn run(
             Existing::Keep
         }
     });
-    let withheld: &[&str] = if has_settings { &[CHANGES_FILE] } else { &[] };
+    let withheld: Vec<&str> = kept.iter().map(String::as_str).collect();
     let options = Options::default();
     let imported = match folder.root() {
-        Some(data_dir) => restore(data_dir, options, archive, existing, entries, withheld),
+        Some(data_dir) => restore(data_dir, options, archive, existing, entries, &withheld),
         None => import(&folder.store(), options, archive, existing)
             .map(|it| (it, RestoredState::default())),
     };
     imported.map_err(|error| CliError::with_sources(&error))
 }
 
-fn plan(
+fn config_file(
     arguments: &ImportArguments,
-    data_dir: &Path,
-    present: Option<&Changes>,
-    archived: Option<&Changes>,
-    environment: impl IntoIterator<Item = (String, String)>,
-) -> RestorePlan {
-    let environment: Vec<_> = environment.into_iter().collect();
-    let file = arguments
-        .broker
-        .api
-        .config
-        .as_deref()
-        .or_else(default_config);
-    let file = file.and_then(|file| FileSnapshot::of(Some(file), environment.clone()).ok());
-    let mode = RestoreMode {
+    environment: &[(String, String)],
+) -> Option<FileSnapshot> {
+    let given = arguments.broker.api.config.as_deref();
+    let file = given.or_else(default_config)?;
+    FileSnapshot::of(Some(file), environment.to_vec()).ok()
+}
+
+fn mode(arguments: &ImportArguments, data_dir: &Path) -> RestoreMode {
+    RestoreMode {
         present: if arguments.replace {
             PresentSettings::Replace
         } else {
@@ -136,9 +158,7 @@ fn plan(
         },
         include_access: arguments.include_access,
         is_member: data_dir.join("consensus").exists(),
-    };
-    let archived = archived.cloned().unwrap_or_default();
-    RestorePlan::new(file.as_ref(), present, &archived, mode, environment)
+    }
 }
 
 fn summary(imported: &Imported, state: &RestoredState) -> Value {

@@ -333,10 +333,11 @@ fn archive(path: &Path) -> io::Result<Archive> {
 /// Restores the scheduled archive, if any, atomically and once. Returns whether files in `data_dir` may have changed.
 ///
 /// Call this before the store is opened; it can be slow. If the broker has run-time settings, `merge` gets the content
-/// of the archive's `changes.json`, if there is one.
+/// of the archive's `changes.json`, if there is one. The `access_files` stay, unless the restore includes access control.
 #[must_use]
 pub fn restore_scheduled_archive(
     data_dir: &Path,
+    access_files: impl FnOnce() -> Vec<String>,
     merge: impl FnOnce(Option<&[u8]>, &PendingRestore) -> io::Result<()>,
 ) -> bool {
     let mut links = [SCHEDULED_REPLACE, SCHEDULED].into_iter();
@@ -353,17 +354,17 @@ pub fn restore_scheduled_archive(
     };
     info!(code = "archive_begun", "Restoring an archive");
     let mut archive = BufReader::with_capacity(1 << 20, file);
-    let entries = if restore.include_access {
-        Existing::Replace
+    let (entries, kept) = if restore.include_access {
+        (Existing::Replace, Vec::new())
     } else {
-        Existing::Keep
+        (Existing::Keep, access_files())
     };
-    let withheld: &[&str] = if data_dir.join(CHANGES_FILE).exists() {
-        &[CHANGES_FILE, HISTORY_FILE]
-    } else {
-        &[]
-    };
-    let (options, existing) = (Options::default(), Existing::Replace);
+    let mut withheld: Vec<&str> = kept.iter().map(String::as_str).collect();
+    let has_settings = data_dir.join(CHANGES_FILE).exists();
+    if has_settings {
+        withheld.extend([CHANGES_FILE, HISTORY_FILE]);
+    }
+    let (options, existing, withheld) = (Options::default(), Existing::Replace, &withheld[..]);
     let restored = store_rocks::verify(&mut archive).and_then(|()| {
         let verb = "read the archive";
         archive
@@ -372,7 +373,7 @@ pub fn restore_scheduled_archive(
         store_rocks::restore(data_dir, options, &mut archive, existing, entries, withheld)
     });
     let restored = restored.and_then(|(imported, state)| {
-        if !withheld.is_empty() {
+        if has_settings {
             let settings = state.withheld.get(CHANGES_FILE).map(Vec::as_slice);
             merge(settings, &restore).map_err(ImportError::State)?;
         }
@@ -462,7 +463,11 @@ mod tests {
         archives.delete("a.skein").expect("it exists");
         assert!(names(&archives).is_empty());
         assert!(matches!(read(0, 8), Err(ArchiveError::Missing)));
-        assert!(restore_scheduled_archive(folder.path(), |_, _| Ok(())));
+        assert!(restore_scheduled_archive(
+            folder.path(),
+            Vec::new,
+            |_, _| Ok(())
+        ));
         let store = Database::open_to_read(&folder.path().join("store"), OPTIONS);
         assert!(store.is_ok(), "{store:?}");
         let restarted = Archives::new(Some(folder.path()));

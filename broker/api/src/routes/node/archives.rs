@@ -234,7 +234,7 @@ declare!(schedule_restore: access = Administrator, scope = System, cluster = Loc
 ///
 /// A running broker can't restore, because its sessions are in use. The archive is verified now; the result of the restore is logged at the
 /// next start. Its sessions, retained messages and settings replace those of the same name. Access control stays as it is, except that
-/// deleted authenticators and ACL sources return.
+/// an emptied list of authenticators or ACL sources returns.
 #[utoipa::path(post, path = "/data/import", operation_id = "choose_archive", tag = "Archives", request_body = RestoreRequest, responses((status = 202, body = ImportReport)))]
 pub(crate) async fn schedule_restore(
     broker: BrokerHandle,
