@@ -4,6 +4,7 @@ use store_model::Operation;
 use wire_message::Qos;
 
 use super::rules::Ack;
+use crate::clients::Clients;
 use crate::interface::ControlRequestId;
 use crate::key::ConnectionKey;
 use crate::persistence::Watermarks;
@@ -72,9 +73,12 @@ impl Job {
     }
 
     /// The client whose repetition of its PUBLISH would run the rules again, so that their outputs are void with it.
-    pub(crate) fn repeating_publisher(&self) -> Option<ConnectionKey> {
+    /// Under relaxed durability, its PUBACK does not wait for them, so they must stay.
+    pub(crate) fn repeating_publisher(&self, clients: &Clients) -> Option<ConnectionKey> {
         match self.requester {
-            Requester::Client(key, ack) => (ack.qos == Qos::AtLeastOnce).then_some(key),
+            Requester::Client(key, ack) => {
+                (ack.qos == Qos::AtLeastOnce && clients.is_strict(key)).then_some(key)
+            }
             Requester::Api(..)
             | Requester::Control(_)
             | Requester::Events

@@ -375,7 +375,7 @@ impl Engine {
                 continue;
             }
             envelope.is_urgent = job.is_urgent();
-            envelope.waiting_publisher = job.repeating_publisher();
+            envelope.waiting_publisher = job.repeating_publisher(&self.clients);
             let is_simple =
                 !message.retain() && routed < PUMP_MESSAGES_MAX && !self.cluster.is_warming_up(now);
             let routed = is_simple.then(|| self.route(&mut envelope, None, Scope::All, now, out));

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use shard_engine::Durability;
 use wire_message::Qos;
 
 use super::nodes::Nodes;
 use super::partitions::member;
 use crate::engine_stored::harness::Client;
+use crate::engine_stored::rules::{install, republish, rule};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -91,6 +93,31 @@ fn a_clean_subscriber_gets_no_older_message_from_a_node_that_was_cut_off() {
         rejoin(&mut nodes);
         assert_eq!(nodes.brokers[0].payloads(valve), ["first", "open", "close"]);
         assert!(!is_acknowledged(&mut nodes, AWAY, old) && nodes.brokers[AWAY].is_closed(old));
+    }
+}
+
+#[test]
+fn the_output_of_a_rule_is_void_only_if_its_input_was_not_acknowledged() {
+    let relaxed = Nodes::with(&[1, 2, 2], |node, settings| {
+        if node == AWAY {
+            settings.listeners[0].durability = Durability::Relaxed;
+        }
+    });
+    for (mut nodes, is_relaxed) in [(cluster(), false), (relaxed, true)] {
+        let (valve, _) = nodes.resume(0, &nodes.led_by(0, "valve"));
+        nodes.subscribe(0, valve, "valve", Qos::AtLeastOnce);
+        let action = republish("valve", "${payload}", "1");
+        let forward = rule("r", r#"SELECT payload FROM "command""#, [action]);
+        install(&mut nodes.brokers[AWAY], &[&forward]);
+        let (controller, _) = nodes.connect_clean(AWAY, "controller");
+        nodes.isolate(AWAY, true);
+        nodes.brokers[AWAY].publish(controller, "command", "open", Qos::AtLeastOnce);
+        nodes.fail(AWAY);
+        nodes.advance(SECOND);
+        assert_eq!(is_acknowledged(&mut nodes, AWAY, controller), is_relaxed);
+        rejoin(&mut nodes);
+        assert_eq!(nodes.brokers[0].payloads(valve).is_empty(), !is_relaxed);
+        assert_eq!(nodes.brokers[AWAY].is_closed(controller), !is_relaxed);
     }
 }
 

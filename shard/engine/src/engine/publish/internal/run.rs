@@ -74,14 +74,14 @@ impl Engine {
         let Some(item) = self.internal.items.get_mut(key) else {
             return;
         };
-        let message = Arc::clone(&item.message);
         let (scope, route, record) = (item.scope, item.route.take(), item.outbox_record);
+        let (message, job) = (Arc::clone(&item.message), item.job.as_deref());
         // A record must stay until the nodes of clean subscribers have it, or a later leader's messages would overtake it.
-        let is_urgent = record.is_some() || item.job.as_deref().is_some_and(Job::is_urgent);
-        let publisher = item.job.as_deref().and_then(Job::repeating_publisher);
-        let adds_data = item.job.as_deref().is_some_and(Job::is_new);
+        let is_urgent = record.is_some() || job.is_some_and(Job::is_urgent);
+        let publisher = job.and_then(|it| it.repeating_publisher(&self.clients));
+        let adds_data = job.is_some_and(Job::is_new);
         let (is_stored, is_new) = (item.stored, record.is_none_or(|it| it.is_new()));
-        if scope == Scope::All && is_new && item.job.is_none() && self.is_delayed(&message) {
+        if scope == Scope::All && is_new && job.is_none() && self.is_delayed(&message) {
             return self.delay_item(key, &message, now, out);
         }
         if !is_stored && !self.retain_item(key, now, out) {
