@@ -10,7 +10,7 @@ import pytest
 
 from bridges import alarms, ok
 from broker import until
-from raw import Closed
+from raw import Closed, Timeout
 from replicated import (
     collect,
     connect,
@@ -171,7 +171,7 @@ def test_the_last_copy_takes_no_publish_until_its_sessions_are_back(start, tmp_p
     numbers = itertools.count()
 
     def publish_until_imported():
-        with suppress(Closed, TimeoutError, ConnectionError), nodes[0].client("p") as client:
+        with suppress(Closed, Timeout, TimeoutError, ConnectionError), nodes[0].client("p") as client:
             for device in DEVICES:
                 payload = str(next(numbers))
                 if client.publish(device, payload, 1).code < 0x80:
