@@ -12,7 +12,7 @@ use wire_message::{Instant, Message, MessageRef, PublisherId, Qos};
 /// Bytes of a shard's collected messages. Full: they are delivered, and the rest of the backlogs follows as it arrives.
 const COLLECTED_BYTES_MAX: usize = 64 << 20;
 
-/// The failover timeouts for which a shard collects after a link has resumed. Full: the same.
+/// The failover timeouts for which a message is kept, however often links resume. Full: the same.
 const COLLECTING_TIMEOUTS_MAX: u32 = 4;
 
 /// Collected messages that are delivered in a turn, besides one for each new one. Full: the next turn continues.
@@ -59,9 +59,15 @@ impl Default for CatchUp {
 impl CatchUp {
     /// Records that a link has resumed, whose backlog follows.
     pub(crate) fn handle_link(&mut self, failover_timeout: Duration, now: Instant) {
+        let deadline = match self.phase {
+            Phase::Collecting { deadline, .. } if !self.messages.is_empty() => deadline,
+            Phase::Collecting { .. } | Phase::Releasing { .. } => {
+                now + failover_timeout * COLLECTING_TIMEOUTS_MAX
+            }
+        };
         self.phase = Phase::Collecting {
             stale_until: now + failover_timeout,
-            deadline: now + failover_timeout * COLLECTING_TIMEOUTS_MAX,
+            deadline,
             serving_since: None,
             has_backlog: false,
         };
@@ -211,6 +217,7 @@ mod tests {
         let mut catch_up = collecting();
         catch_up.push(message(1, 20, b"a"));
         catch_up.push(message(1, 20, b"b"));
+        catch_up.handle_link(TIMEOUT, at(3000));
         catch_up.tick(false, at(4999));
         assert_eq!(released(&mut catch_up), b"");
         catch_up.tick(false, at(5000));
