@@ -8,7 +8,10 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::{Change, Changes, FileSnapshot, Scope, is_at_or_below, written_values};
+use crate::{
+    Change, Changes, FileSnapshot, Scope, ended_protection, is_at_or_below, load_snapshot,
+    written_values,
+};
 
 /// The settings that decide who may connect, and what it may do.
 const ACCESS: [&str; 16] = [
@@ -65,6 +68,8 @@ pub struct RestorePlan {
     pub kept: Vec<String>,
     /// The outside systems that the new settings write to or take messages from.
     pub outside: Vec<String>,
+    /// The access control that ends, for which the restore needs confirmation.
+    pub ended: Vec<String>,
     include_access: bool,
 }
 
@@ -104,13 +109,22 @@ impl RestorePlan {
         restored.sort_unstable();
         let [restored, removed, kept] = [restored, removed, kept]
             .map(|keys| keys.into_iter().map(str::to_owned).collect::<Vec<_>>());
-        let values = written_values(file.unwrap_or(&no_file), &changes, environment);
+        let file = file.unwrap_or(&no_file);
+        let environment: Vec<_> = environment.into_iter().collect();
+        let changes_access = restored.iter().chain(&removed).any(|key| is_access(key));
+        let ended = if mode.include_access && changes_access {
+            ended_between(file, present, &changes, &environment)
+        } else {
+            Vec::new()
+        };
+        let values = written_values(file, &changes, environment);
         Self {
             changes,
             restored,
             removed,
             kept,
             outside: outside_systems(&values),
+            ended,
             include_access: mode.include_access,
         }
     }
@@ -127,8 +141,11 @@ impl fmt::Display for RestorePlan {
         for (title, keys) in lists.into_iter().filter(|it| !it.1.is_empty()) {
             writeln!(f, "{title}: {}", keys.join(", "))?;
         }
+        for ended in &self.ended {
+            writeln!(f, "warning: {ended}")?;
+        }
         f.write_str(if self.include_access {
-            "MQTT users, ACL rules and bans: replaced by those of the archive, with old passwords and what was deleted since"
+            "MQTT users, ACL rules and bans: merged; old passwords and deleted ones return, and those added since stay"
         } else {
             "MQTT users, ACL rules and bans: kept, and deleted ones stay deleted; only the archive's other ones are added"
         })
@@ -165,6 +182,22 @@ pub fn access_files(
         }
     }
     files
+}
+
+/// Describes the access control that ends if `after` takes the place of `before`.
+fn ended_between(
+    file: &FileSnapshot,
+    before: &Changes,
+    after: &Changes,
+    environment: &[(String, String)],
+) -> Vec<String> {
+    let load = |changes: &Changes| load_snapshot(file, changes, environment.iter().cloned());
+    match (load(before), load(after)) {
+        (Ok(before), Ok(after)) => ended_protection(&before.config, &after.config),
+        (Err(error), _) | (_, Err(error)) => vec![format!(
+            "authentication or the ACL may end, because the settings can't be checked: {error}"
+        )],
+    }
 }
 
 fn is_access(key: &str) -> bool {
@@ -326,6 +359,21 @@ mod tests {
         assert_eq!(replaced.removed, ["log.level"]);
         mode.include_access = true;
         assert_eq!(plan("{}", &present, &archived, mode).changes, archived);
+    }
+
+    #[test]
+    fn an_archive_from_before_access_control_ends_it() {
+        let present = changes(&[
+            ("authentication", "[{backend = built_in_database}]"),
+            ("authorization.sources", "[{type = built_in_database}]"),
+        ]);
+        let (old, mut mode) = (Changes::default(), MERGE);
+        assert!(plan("{}", &present, &old, mode).ended.is_empty());
+        mode.include_access = true;
+        assert!(plan("{}", &present, &present, mode).ended.is_empty());
+        let text = plan("{}", &present, &old, mode).to_string();
+        assert!(text.contains("warning: authentication ends"), "{text}");
+        assert!(text.contains("warning: the ACL ends"), "{text}");
     }
 
     #[test]

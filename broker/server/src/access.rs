@@ -166,21 +166,9 @@ fn tenants(config: &Config) -> Tenants {
     }
 }
 
-/// Whether the ACL can refuse anything to a client without rules of its own.
-pub(crate) fn has_acl(config: &Config) -> bool {
-    let sources = &config.authorization.sources;
-    match config.authorization.no_match {
-        Permission::Allow => sources.iter().any(|source| source.enable),
-        Permission::Auto => !sources.is_empty(),
-        Permission::Deny => true,
-    }
-}
-
 /// The addresses from which anonymous clients are accepted.
 pub(crate) fn anonymous(config: &Config) -> Anonymous {
-    let authenticated = !config.authentication.is_empty();
-    match config.authentication_settings.allow_anonymous {
-        AnonymousClients::Auto if authenticated => Anonymous::Nowhere,
+    match config.anonymous_clients() {
         AnonymousClients::Auto | AnonymousClients::Loopback => Anonymous::Loopback,
         AnonymousClients::No => Anonymous::Nowhere,
         AnonymousClients::Yes => Anonymous::Anywhere,

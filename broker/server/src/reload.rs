@@ -197,7 +197,7 @@ impl Reload {
             ..config
         };
         let applied = self.broker.as_ref().map(BrokerHandle::config);
-        let mut notes = protection::ended(&self.config, &config);
+        let mut notes = broker_config::ended_protection(&self.config, &config);
         notes.extend(telemetry::unapplied(&self.config, &config));
         let report = Report {
             changed: changed_listeners(&self.config, &config),

@@ -9,7 +9,7 @@ use shard_runtime::BoundListener;
 use shard_uring::OpenFiles;
 use tracing::{info, warn};
 
-use crate::access::{anonymous, has_acl};
+use crate::access::anonymous;
 use crate::cores::Assignment;
 
 /// Logs the version, the configuration file and the CPU assignment.
@@ -144,7 +144,7 @@ fn warn_if_unauthenticated(name: &str, listener: &Listener, config: &Config) {
         return;
     }
     if !listener.config.enable_authn || anonymous(config) == Anonymous::Anywhere {
-        let may = if has_acl(config) {
+        let may = if config.has_acl() {
             "whatever the ACL allows to all clients"
         } else {
             "publish and subscribe to everything"

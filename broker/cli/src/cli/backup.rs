@@ -46,6 +46,9 @@ pub enum BackupCommand {
         /// passwords work again
         #[arg(long, conflicts_with = "cancel")]
         include_access: bool,
+        /// Confirm a restore that ends authentication or the ACL
+        #[arg(long, conflicts_with = "cancel")]
+        yes: bool,
         /// Only list what the restore would keep and replace
         #[arg(long, conflicts_with = "cancel")]
         dry_run: bool,

@@ -50,6 +50,9 @@ pub struct ImportArguments {
     /// passwords work again
     #[arg(long, requires = "replace")]
     pub include_access: bool,
+    /// Confirm an import that ends authentication or the ACL
+    #[arg(long, conflicts_with = "url")]
+    pub yes: bool,
     /// This copy replaces the original broker. Without this, it connects to no outside system and does not join the original's
     /// cluster until `skein data confirm`
     #[arg(long, conflicts_with = "url")]

@@ -48,11 +48,12 @@ pub(super) fn backup(
             broker,
             replace,
             include_access,
+            yes,
             dry_run,
             discard_newer,
             ..
         } => {
-            let (json, broker) = (broker.json, find(broker)?);
+            let (json, broker) = (broker.json, find(broker)?.confirmed(*yes));
             let Some(name) = name else {
                 return broker.request("DELETE", IMPORT, "").map(drop);
             };

@@ -54,6 +54,7 @@ pub(super) fn data_import(
             is_copy,
         )
     } else {
+        check_confirmed(arguments, data_dir, &mut archive, plan_for)?;
         let kept = kept_files(arguments, data_dir, file, present, &environment);
         let (imported, state) = run(folder, arguments, &mut archive, &kept)?;
         let withheld = state.withheld.get(CHANGES_FILE).map(Vec::as_slice);
@@ -71,16 +72,7 @@ pub(super) fn data_import(
         (plan, is_unconfirmed(data_dir))
     };
     if folder.json {
-        let mut summary = done
-            .as_ref()
-            .map_or_else(|| json!({}), |it| summary(&it.0, &it.1));
-        summary["settings_restored"] = json!(plan.restored);
-        summary["settings_removed"] = json!(plan.removed);
-        summary["settings_kept"] = json!(plan.kept);
-        let replaced = present.map(|it| it.keys_not_in(&plan.changes));
-        summary["settings_replaced"] = json!(replaced.unwrap_or_default());
-        summary["outside_systems"] = json!(plan.outside);
-        summary["unconfirmed_copy"] = json!(is_copy);
+        let summary = json_report(done.as_ref(), &plan, present, is_copy);
         writeln!(out, "{summary:#}")?;
         return Ok(Outcome::Done);
     }
@@ -93,6 +85,52 @@ pub(super) fn data_import(
         writeln!(out, "{UNCONFIRMED}")?;
     }
     Ok(Outcome::Done)
+}
+
+/// Refuses an import that ends access control, unless it is confirmed.
+fn check_confirmed(
+    arguments: &ImportArguments,
+    data_dir: &Path,
+    archive: &mut BufReader<File>,
+    plan_for: impl Fn(Option<&Changes>) -> RestorePlan,
+) -> Result<(), CliError> {
+    if arguments.yes || !arguments.include_access {
+        return Ok(());
+    }
+    let ended = if arguments.from.is_file() {
+        let found = inspect(data_dir, &mut *archive, CHANGES_FILE);
+        let found = found.map_err(|error| CliError::with_sources(&error))?;
+        let rewound = archive.rewind();
+        rewound.map_err(|error| CliError::file("read", &arguments.from, &error))?;
+        plan_for(found.file.as_deref().and_then(parse).as_ref()).ended
+    } else {
+        vec!["authentication or the ACL may end, because a pipe can't be checked first".to_owned()]
+    };
+    if ended.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::Refused(format!(
+        "nothing is changed without confirmation: {}\nto confirm, add `--yes` to the command",
+        ended.join("; ")
+    )))
+}
+
+fn json_report(
+    done: Option<&(Imported, RestoredState)>,
+    plan: &RestorePlan,
+    present: Option<&Changes>,
+    is_copy: bool,
+) -> Value {
+    let mut summary = done.map_or_else(|| json!({}), |it| summary(&it.0, &it.1));
+    summary["settings_restored"] = json!(plan.restored);
+    summary["settings_removed"] = json!(plan.removed);
+    summary["settings_kept"] = json!(plan.kept);
+    let replaced = present.map(|it| it.keys_not_in(&plan.changes));
+    summary["settings_replaced"] = json!(replaced.unwrap_or_default());
+    summary["outside_systems"] = json!(plan.outside);
+    summary["unconfirmed_copy"] = json!(is_copy);
+    summary["warnings"] = json!(plan.ended);
+    summary
 }
 
 /// The files that the import must not overwrite: the run-time settings, which are merged, and those of access control.

@@ -123,6 +123,7 @@ test("ACL changes cut off nothing until their effect was shown, and the tester f
   await field(page, "Default decision").selectOption("allow");
   await button(page, "Save").click();
   await answer(page, "Apply", "revoked0 / 1");
+  await answer(page, "Open the broker", "topics without a rule");
   await expect.poll(async () => (await broker.api("GET", "/authorization/settings")).no_match).toBe("allow");
   await button(page, "Delete").click();
   await answer(page, "Delete", "Every client may then publish");

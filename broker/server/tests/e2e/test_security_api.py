@@ -122,7 +122,8 @@ def test_acl_sources_decide_in_their_order_and_the_tester_agrees(broker, server)
     assert shared["result"] == "allow"
     settings = api(broker, "GET", "/authorization/settings")[1]
     settings["no_match"], settings["cache"]["excludes"] = "allow", ["a/b"]
-    assert api(broker, "PUT", "/authorization/settings", settings) == (200, settings)
+    assert api(broker, "PUT", "/authorization/settings", settings)[0] == 409
+    assert ok(broker, "PUT", "/authorization/settings", settings, OPEN_ACCESS) == settings
     assert results("b") == [allowed]
     assert api(broker, "POST", SOURCES, {"type": "http", "url": server.url()})[0] == 200
     assert results("secret/a") == [asked]
@@ -133,7 +134,7 @@ def test_acl_sources_decide_in_their_order_and_the_tester_agrees(broker, server)
     order = [{"type": "http"}, {"type": "file"}]
     assert api(broker, "PUT", f"{SOURCES}/order", order)[0] == 200
     assert results("b") == [asked]
-    assert api(broker, "DELETE", f"{SOURCES}/http")[0] == 200
+    ok(broker, "DELETE", f"{SOURCES}/http", None, OPEN_ACCESS)
     assert results("b") == [denied]
 
 

@@ -6,14 +6,16 @@ use axum::body::Body as AnyBody;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use broker_control::{Archive, ArchiveError, BrokerHandle, PendingRestore};
+use broker_control::{Archive, ArchiveError, BrokerHandle, PendingRestore, UNCONFIRMED};
 use futures_lite::stream;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::configs::HOW_TO_CONFIRM;
 use crate::request::{
     AuditNames, Audited, Body, ErrorCode, PageMeta, Parameters, PathParams, Problem, page_of, time,
 };
+use crate::routes::context::Context;
 
 /// Chunk size of a download.
 const CHUNK_BYTES: u64 = 1 << 20;
@@ -238,6 +240,7 @@ declare!(schedule_restore: access = Administrator, scope = System, cluster = Loc
 #[utoipa::path(post, path = "/data/import", operation_id = "choose_archive", tag = "Archives", request_body = RestoreRequest, responses((status = 202, body = ImportReport)))]
 pub(crate) async fn schedule_restore(
     broker: BrokerHandle,
+    context: Context,
     Body(request): Body<RestoreRequest>,
 ) -> Result<(StatusCode, Json<ImportReport>), Problem> {
     let restore = PendingRestore {
@@ -253,7 +256,18 @@ pub(crate) async fn schedule_restore(
     } else {
         restore.to_string()
     };
-    let (plan, is_copy) = broker.schedule_restore(restore, is_dry_run).await?;
+    let is_confirmed = context.is_confirmed;
+    let (plan, is_copy) = broker
+        .schedule_restore(restore, is_dry_run, is_confirmed)
+        .await?;
+    if let Ok(plan) = &plan
+        && !plan.ended.is_empty()
+        && !is_dry_run
+        && !is_confirmed
+    {
+        let message = format!("{UNCONFIRMED}{}{HOW_TO_CONFIRM}", plan.ended.join("; "));
+        return Err(Problem::new(ErrorCode::ConfirmationRequired, message));
+    }
     message += "\nsessions, retained messages and files: replaced by those of the same name in the archive\n";
     let settings = match &plan {
         Ok(plan) => plan.to_string(),
@@ -291,7 +305,8 @@ declare!(confirm_copy: access = Administrator, scope = System, cluster = Broadca
 #[utoipa::path(post, path = "/data/confirm", tag = "Archives", responses((status = 202, body = CopyConfirmed)))]
 pub(crate) async fn confirm_copy(broker: BrokerHandle) -> Result<Response, Problem> {
     let delay = broker.confirm_copy().await?;
-    let delay = delay.ok_or_else(|| Problem::not_found("this broker is not an unconfirmed copy"))?;
+    let delay =
+        delay.ok_or_else(|| Problem::not_found("this broker is not an unconfirmed copy"))?;
     let message = "confirmed: the broker restarts, and then connects to outside systems".to_owned();
     let body = Json(CopyConfirmed { message });
     Ok((StatusCode::ACCEPTED, Extension(delay), body).into_response())

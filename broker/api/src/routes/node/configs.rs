@@ -26,7 +26,7 @@ use crate::routes::accounts;
 use crate::routes::context::Context;
 
 /// The last line of the refusal of an unconfirmed change.
-const HOW_TO_CONFIRM: &str = "\nto confirm, add `--yes` to the command, or the header `Skein-Confirm: open-access` to the request";
+pub(super) const HOW_TO_CONFIRM: &str = "\nto confirm, add `--yes` to the command, or the header `Skein-Confirm: open-access` to the request";
 
 /// A configuration key with its effective value
 #[derive(Clone, Debug, Serialize, ToSchema)]

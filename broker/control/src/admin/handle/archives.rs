@@ -88,7 +88,8 @@ impl BrokerHandle {
     }
 
     /// Verifies an archive and, unless this is a dry run, schedules its restore for the next start. Returns what that will do to
-    /// the settings or why it can't restore them, and whether it makes this node an unconfirmed copy.
+    /// the settings or why it can't restore them, and whether it makes this node an unconfirmed copy. A restore that
+    /// ends access control is scheduled only if it `is_confirmed`.
     ///
     /// # Errors
     ///
@@ -97,13 +98,15 @@ impl BrokerHandle {
         &self,
         restore: PendingRestore,
         is_dry_run: bool,
+        is_confirmed: bool,
     ) -> Result<(Result<RestorePlan, String>, bool), ArchiveError> {
         self.with_disk(move |shared| {
             let archives = &shared.archives;
             let found = archives.inspect(&restore.filename)?;
             let planner = archives.planner.get().ok_or(ArchiveError::NoStore)?;
             let plan = planner(found.file.as_deref(), &restore);
-            if !is_dry_run {
+            let ends_protection = plan.as_ref().is_ok_and(|it| !it.ended.is_empty());
+            if !is_dry_run && (is_confirmed || !ends_protection) {
                 let scheduled = archives.schedule_restore(restore);
                 archives.schedule.watch(shared.store.as_ref());
                 scheduled?;
