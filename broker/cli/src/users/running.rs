@@ -17,6 +17,9 @@ pub(super) const PATH: &str = "/api/v5/authentication/password_based:built_in_da
 /// The header row of a CSV export.
 const CSV_HEADER: &str = "user_id,password_hash,salt,is_superuser";
 
+/// Replaces the API's message, which advises an HTTP method.
+const USER_EXISTS: &str = "the user already exists; `skein users import` replaces it";
+
 /// Users per request.
 pub(super) const CHUNK: usize = 1000;
 
@@ -49,7 +52,12 @@ pub(super) fn users(
             });
             let broker = Broker::of(broker, environment)?;
             let path = format!("{PATH}/users");
-            broker.request("POST", &path, &user.to_string()).map(drop)
+            match broker.request("POST", &path, &user.to_string()) {
+                Err(CliError::Refused(why)) if why.starts_with("the user already exists") => {
+                    Err(refused(USER_EXISTS))
+                }
+                reply => reply.map(drop),
+            }
         }
         UsersCommand::Delete {
             name,

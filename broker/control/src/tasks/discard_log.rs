@@ -35,6 +35,8 @@ impl DiscardLog {
         }
         for (discard, messages, holder) in self.take_due(&new, Instant::now()).iter() {
             let (reason, why) = (discard.name(), discard.about());
+            // Some discards, such as those of a restore, have no single holder.
+            let holder = (!holder.is_empty()).then_some(holder);
             if discard.is_loss() {
                 warn!(
                     code = "messages_lost",

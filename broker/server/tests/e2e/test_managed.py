@@ -39,7 +39,9 @@ def test_users_come_and_go(broker):
     broker.dial().connect("c", **refused)
     assert add(broker, "alice", "open sesame\n").returncode == 0
     client = broker.client("c", user="alice", password=b"open sesame")
-    assert add(broker, "alice", "x\n").returncode == 1, "she is there already"
+    again = add(broker, "alice", "x\n")
+    assert again.returncode == 1, "she is there already"
+    assert "`skein users import` replaces it" in again.stderr
     assert add(broker, "root", "toor", "--superuser", "--hash", "scram-sha256").returncode == 0
     assert run(broker, "users", "list") == "alice\nroot  (superuser)\n"
     assert api(broker, "PUT", f"{USERS}/alice", {"password": "new"})[0] == 200

@@ -285,28 +285,33 @@ impl Clients {
         {
             return Some(Discard::Revoked);
         }
-        self.is_filtered_out(key, topic)
-            .then_some(Discard::NotSubscribed)
+        self.filtering_reason(key, topic)
     }
 
-    /// Whether a topic matches a filtered subscription, and the client may not subscribe to it.
-    fn is_filtered_out(&self, key: SessionKey, topic: TopicRef<'_>) -> bool {
-        let Some(filtered) = self.filtered.find(key) else {
-            return false;
-        };
+    /// Why a topic that matches a filtered subscription is withheld, if it is. That is a loss if the ACL cannot decide.
+    fn filtering_reason(&self, key: SessionKey, topic: TopicRef<'_>) -> Option<Discard> {
+        let filtered = self.filtered.find(key)?;
         let offline = filtered.offline.as_ref();
         let offline = offline.map(|(principal, mount)| (principal.principal(), &**mount));
-        let Some((principal, mount)) = self.principal_and_mount(key).or(offline) else {
-            // The client is disconnecting, so the message is checked when it leaves the queue.
-            return false;
-        };
+        let connected = self.principal_and_mount(key);
+        let is_connected = connected.is_some();
+        // Without either, the client is disconnecting, and the message is checked when it leaves the queue.
+        let (principal, mount) = connected.or(offline)?;
         let filter = self.settings.acl_topic(topic.as_str(), mount);
-        filtered.matching(topic).any(|qos| {
-            filter.is_none_or(|filter| {
+        let mut is_undecided = false;
+        for qos in filtered.matching(topic) {
+            let permission = filter.map_or(Permission::Deny, |filter| {
                 let action = AclAction::Subscribe { filter, qos };
-                self.authorizer.policy().permit(&principal, &action) != Permission::Allow
-            })
-        })
+                self.authorizer.policy().permit(&principal, &action)
+            });
+            match permission {
+                Permission::Allow => {}
+                Permission::Undecided => is_undecided = true,
+                Permission::Deny | Permission::Disconnect => return Some(Discard::NotSubscribed),
+            }
+        }
+        // An offline client's message can wait in its queue for a decision.
+        (is_undecided && is_connected).then_some(Discard::Revoked)
     }
 
     fn start_filtering(&mut self, key: SessionKey, filter: FilterRef<'_>, qos: Qos) {

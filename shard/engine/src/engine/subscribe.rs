@@ -73,6 +73,15 @@ pub(crate) struct Progress {
     needs_stored_barrier: bool,
 }
 
+/// The diagnostic for a filter that the ACL or a hook has not allowed.
+fn cause_of(reason: ReasonCode) -> Cause {
+    if reason == Authorization::UNAVAILABLE {
+        Cause::SubscribeUnchecked
+    } else {
+        Cause::SubscribeDenied
+    }
+}
+
 /// One filter of a SUBSCRIBE.
 #[derive(Debug)]
 struct Item {
@@ -150,13 +159,12 @@ impl Engine {
             let verdict = verdicts.get(position).copied().unwrap_or(Ok(()));
             let (text, qos) = (request.filter, request.qos);
             let verdict = verdict.and_then(|()| self.clients.hook_subscribe(session, text, qos));
+            if let Err(reason) = verdict {
+                self.clients.note(session, cause_of(reason), Some(text));
+            }
             // The only failure code of a 3.x SUBACK would look like a denial.
             if !is_v5 && verdict == Err(Authorization::UNAVAILABLE) {
                 return self.disconnect(key, Authorization::UNAVAILABLE, now, out);
-            }
-            if verdict.is_err() {
-                let filter = Some(request.filter);
-                self.clients.note(session, Cause::SubscribeDenied, filter);
             }
             let item = self.check_subscription(session, &requested, verdict, start);
             if item.code.is_error() {

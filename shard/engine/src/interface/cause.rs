@@ -48,12 +48,16 @@ causes! {
     ConnectRefused = "connect_refused", "denial";
     /// The client is not authorized to publish to the topic
     PublishDenied = "publish_denied", "denial";
+    /// A message from the client was refused because the ACL could not be checked: a source or a hook has failed, or all sources are disabled
+    PublishUnchecked = "publish_unchecked", "denial";
     /// A message from the client was refused because the disk was too slow or full, or replicas were unavailable
     PublishRefused = "publish_refused", "denial";
     /// A message or subscription from the client was refused because of a limit
     LimitReached = "limit_reached", "denial";
     /// The client is not authorized to subscribe to the filter
     SubscribeDenied = "subscribe_denied", "denial";
+    /// A subscription was refused because the ACL could not be checked: a source or a hook has failed, or all sources are disabled
+    SubscribeUnchecked = "subscribe_unchecked", "denial";
     /// A subscription delivers nothing because the ACL denies it
     SubscriptionRevoked = "subscription_revoked", "denial";
     /// A message for the client was withheld because the ACL denies its topic
@@ -80,6 +84,8 @@ causes! {
     LimitExceeded = "limit_exceeded", "disconnect";
     /// The client attempted an unauthorized operation, or is no longer allowed to be connected
     NotAuthorized = "not_authorized", "disconnect";
+    /// The MQTT 3 client was disconnected because the ACL could not be checked, or a hook has failed
+    AclUnavailable = "acl_unavailable", "disconnect";
     /// The client's request could not be persisted because the disk was too slow or full, or replicas were unavailable
     QuotaExceeded = "quota_exceeded", "disconnect";
     /// An internal error of the broker: please report it
@@ -124,6 +130,7 @@ impl Cause {
     /// The cause for the reason string of a disconnect event, or `None` for a normal disconnect.
     pub(crate) fn of_disconnect(reason: &str) -> Option<Self> {
         Some(match reason {
+            "acl_unavailable" => Self::AclUnavailable,
             "cluster_change" => Self::ClusterChange,
             "frame_too_large" => Self::PacketTooLarge,
             "internal_error" => Self::InternalError,

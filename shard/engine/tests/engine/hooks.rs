@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use shard_engine::{ControlInput, ControlOutput, Permission, RuleOptions, RuleSet, Settings};
+use shard_engine::{
+    Cause, ControlInput, ControlOutput, Permission, RuleOptions, RuleSet, Settings,
+};
 use shard_plugins::{Plugin, PluginSettings};
 use shard_rules::{
     Evaluation, EventKind, EventSet, Hook, HookContext, HookInterest, HookMessage, Message,
@@ -14,6 +16,7 @@ use wire_mqtt::{ReasonCode, Version};
 
 use super::clients::{EXTERNAL_ACL, acl_answer, settings_with_access};
 use super::harness::{Broker, Client};
+use super::real_clients::diagnostics;
 use super::rules::acks;
 
 fn interest(filter: &str) -> HookInterest {
@@ -233,6 +236,12 @@ fn an_mqtt_3_publisher_gets_no_acknowledgement_when_authorization_is_undecided()
         let acknowledgements = acks(&mut broker, publisher).len();
         let outcome = (acknowledgements, broker.is_closed(publisher));
         assert_eq!(outcome, expected, "{version:?} {qos:?} {verdict:?}");
+        let found = diagnostics(&mut broker, "p");
+        let has = |cause: Cause| found.iter().any(|it| it.cause == cause);
+        assert_eq!(has(Cause::PublishDenied), verdict == Permission::Deny);
+        assert_eq!(has(Cause::PublishUnchecked), verdict != Permission::Deny);
+        assert_eq!(has(Cause::AclUnavailable), expected.1);
+        assert!(!has(Cause::InternalError));
     }
 }
 

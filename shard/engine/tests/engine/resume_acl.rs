@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use shard_engine::{
     Access, AclAction, AclRequest, AclRules, AclTrigger, AuthDecision, AutoSubscription,
-    ControlInput, ControlOutput, CredentialKind, FlappingSettings, MqttSettings, Permission,
-    Principal, Settings,
+    ControlInput, ControlOutput, CredentialKind, Discard, FlappingSettings, MqttSettings,
+    Permission, Principal, Settings,
 };
 use shard_topics::RetainHandling;
 use store_memory::Disk;
@@ -366,4 +366,54 @@ fn auto_subscriptions_are_exempt_from_the_acl() {
         }
         assert!(broker.payloads(bob).is_empty(), "{others:?}");
     }
+}
+
+/// Grants `r/#` with filtering, and gives this permission to its topics.
+#[derive(Clone, Copy, Debug)]
+struct FilteringPolicy(Permission);
+
+impl AclRules for FilteringPolicy {
+    fn permit(&self, _principal: &Principal<'_>, action: &AclAction<'_>) -> Permission {
+        match action {
+            AclAction::Publish { .. } => Permission::Allow,
+            AclAction::Subscribe { filter: "r/#", .. } => Permission::Deny,
+            AclAction::Subscribe { .. } => self.0,
+        }
+    }
+}
+
+impl Access for FilteringPolicy {
+    fn authenticate(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
+        AuthDecision::Accept
+    }
+
+    fn disconnect_reason(&self, _: &Principal<'_>, _: UnixMillis) -> Option<ReasonCode> {
+        None
+    }
+
+    fn permits_all(&self) -> bool {
+        false
+    }
+
+    fn may_filter(&self, _: &Principal<'_>, _: &AclAction<'_>) -> bool {
+        true
+    }
+}
+
+#[test]
+fn an_undecided_topic_of_a_filtered_subscription_is_a_loss_unless_it_can_wait() {
+    let settings = settings_with_access(FilteringPolicy(Permission::Undecided));
+    let mut broker = Broker::with(settings, 1);
+    let alice = resume_as(&mut broker, "alice");
+    broker.subscribe(alice, "r/#", Qos::AtLeastOnce);
+    let publisher = broker.client(Version::V5, "p");
+    broker.publish(publisher, "r/1", "lost", Qos::AtLeastOnce);
+    broker.drop_connection(alice);
+    broker.publish(publisher, "r/1", "kept", Qos::AtLeastOnce);
+    let access = Arc::new(FilteringPolicy(Permission::Allow));
+    broker.control_input(0, ControlInput::Access(access));
+    broker.advance(Duration::from_millis(100));
+    let resumed = resume_as(&mut broker, "alice");
+    assert_eq!(broker.payloads(resumed), ["kept"]);
+    assert_eq!(broker.count(|it| it.discards.count(Discard::Revoked)), 1);
 }

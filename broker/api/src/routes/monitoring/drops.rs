@@ -49,7 +49,11 @@ impl DropReason {
         match self {
             Self::Expired => &[Cause::Expired],
             Self::QueueFull => &[Cause::QueueFull],
-            Self::Refused => &[Cause::PublishDenied, Cause::PublishRefused],
+            Self::Refused => &[
+                Cause::PublishDenied,
+                Cause::PublishUnchecked,
+                Cause::PublishRefused,
+            ],
             Self::Revoked => &[Cause::SubscriptionRevoked],
             Self::SessionEnded => &[Cause::SessionEnded],
             Self::TooLarge => &[Cause::TooLarge],

@@ -20,12 +20,20 @@ const causes = (): Record<Schemas["TroubleCause"], Explanation> => ({
   ],
   connect_refused: [t("Connection refused"), t("Check its credentials, the bans and the connection limits.")],
   publish_denied: [t("Publish denied"), t("Test the topic under Authorization to see which rule decides.")],
+  publish_unchecked: [
+    t("ACL could not be checked"),
+    t("An ACL source or a hook has failed, or all ACL sources are disabled."),
+  ],
   publish_refused: [
     t("Disk or replicas unavailable"),
     t("Check the disk's free space and latency, and that the cluster's nodes are reachable."),
   ],
   limit_reached: [t("Limit reached"), t("A message or subscription was refused.")],
   subscribe_denied: [t("Subscribe denied"), t("Test the topic under Authorization to see which rule decides.")],
+  subscribe_unchecked: [
+    t("ACL could not be checked"),
+    t("An ACL source or a hook has failed, or all ACL sources are disabled."),
+  ],
   subscription_revoked: [t("Subscription revoked"), t("The ACL denies it. It delivers again once the ACL allows it.")],
   delivery_filtered: [t("Delivery filtered"), t("Test the topic under Authorization to see which rule decides.")],
   tcp_closed: [t("Connection lost"), t("The client or the network closed it without a DISCONNECT.")],
@@ -45,6 +53,10 @@ const causes = (): Record<Schemas["TroubleCause"], Explanation> => ({
   frame_too_large: [t("Packet too large"), t("Send smaller packets, or raise mqtt.max_packet_size.")],
   limit_exceeded: [t("Limit reached"), t("The client was disconnected.")],
   not_authorized: [t("Not authorized"), t("The client attempted a denied operation, or may no longer be connected.")],
+  acl_unavailable: [
+    t("ACL could not be checked"),
+    t("An ACL source or a hook has failed, or all ACL sources are disabled."),
+  ],
   quota_exceeded: [
     t("Disk or replicas unavailable"),
     t("Check the disk's free space and latency, and that the cluster's nodes are reachable."),

@@ -5,7 +5,7 @@ use shard_topics::SubscriptionId;
 use wire_message::Instant;
 use wire_mqtt::{Disconnect, DisconnectProperties, ReasonCode};
 
-use crate::clients::{Identity, limit};
+use crate::clients::{Authorization, Identity, limit};
 use crate::engine::Engine;
 use crate::engine::cluster::{SessionEvent, TransportEvent};
 use crate::engine::publish::Shedding;
@@ -109,7 +109,13 @@ impl Engine {
         self.clients.send_disconnect(key, reason, why, out);
         self.clients.set_emqx_reason_code(key, reason);
         out.close(key);
-        self.forget_connection(key, Detach::Lost, event_reason(reason), now, out);
+        // A bug has the same reason code, but always comes with a Reason String.
+        let event = if reason == Authorization::UNAVAILABLE && why.is_none() {
+            Cause::AclUnavailable.name()
+        } else {
+            event_reason(reason)
+        };
+        self.forget_connection(key, Detach::Lost, event, now, out);
         Step::Gone
     }
 

@@ -40,12 +40,13 @@ impl Engine {
             Authorization::Known(verdicts) => verdicts.first()?.err()?,
         };
         self.clients.counters.packets_publish_auth_error += 1;
+        if authorization.is_unavailable() {
+            self.note_publish(key, publish, Cause::PublishUnchecked);
+            return Some(self.end_hooked(key, publish, reason, now, out));
+        }
         self.note_publish(key, publish, Cause::PublishDenied);
         if *authorization == Authorization::Disconnect {
             return Some(self.disconnect(key, reason, now, out));
-        }
-        if authorization.is_unavailable() {
-            return Some(self.end_hooked(key, publish, reason, now, out));
         }
         Some(self.refuse_publish(key, publish, reason, out))
     }
