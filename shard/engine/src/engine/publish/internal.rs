@@ -18,6 +18,7 @@ use super::api::ApiRequests;
 use super::job::Job;
 use super::outbox::OutboxRecord;
 use super::route::Scope;
+use crate::clients::Clients;
 use crate::engine::connect::PendingWills;
 use crate::engine::storage::InternalDedup;
 use crate::interface::Retaining;
@@ -205,6 +206,19 @@ impl InternalPublishes {
     /// Drops a publish that has not been routed.
     pub(crate) fn cancel(&mut self, key: InternalKey) {
         self.finish(key);
+    }
+
+    /// Drops the waiting outputs of rules whose input its client would repeat, and returns those connections to close.
+    pub(crate) fn void_rule_outputs(&mut self, clients: &Clients) -> Vec<ConnectionKey> {
+        let (keys, publishers): (Vec<_>, Vec<_>) = self
+            .items
+            .iter()
+            .filter_map(|(key, item)| Some((key, item.job.as_ref()?.repeating_publisher(clients)?)))
+            .unzip();
+        for key in keys {
+            self.cancel(key);
+        }
+        publishers
     }
 
     fn insert(&mut self, mut item: InternalPublish) -> InternalKey {

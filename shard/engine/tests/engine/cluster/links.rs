@@ -183,7 +183,8 @@ fn an_exiting_node_that_accepts_a_connection_blocks_no_publisher() {
     nodes.set_unanswered_connection(1, false);
     assert!(nodes.publish(0, publisher, "t", "3"));
     assert_eq!(nodes.receive(0, local), ["1", "2", "3"]);
-    nodes.cut(0, 1, false);
+    nodes.isolate(1, false);
+    nodes.partitions.register(super::partitions::member(1, 1));
     nodes.advance(Duration::from_secs(1));
     assert_eq!(nodes.receive(1, remote), ["1", "2", "3"]);
 }

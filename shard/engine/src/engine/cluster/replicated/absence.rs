@@ -248,6 +248,7 @@ impl Engine {
         let parked = state.absence.held.iter().chain(clients.store.parked());
         let mut publishers = state.producer.take_unacknowledged();
         publishers.extend(parked.filter(|it| clients.is_parked_for_cluster(**it)));
+        publishers.extend(self.internal.void_rule_outputs(clients));
         // What they publish from now on is new.
         state.absence.holds_all_until = Instant::ZERO;
         publishers
