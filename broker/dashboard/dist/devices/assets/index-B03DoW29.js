@@ -1,1 +1,0 @@
-import "../../assets/index-B03DoW29.js";
