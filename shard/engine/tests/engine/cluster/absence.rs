@@ -103,7 +103,12 @@ fn the_output_of_a_rule_is_void_only_if_its_input_was_not_acknowledged() {
             settings.listeners[0].durability = Durability::Relaxed;
         }
     });
-    for (mut nodes, is_relaxed) in [(cluster(), false), (relaxed, true)] {
+    // Before the failure the output is on the link, and after it parked.
+    for (mut nodes, is_relaxed, is_sent_before_failure) in [
+        (cluster(), false, true),
+        (cluster(), false, false),
+        (relaxed, true, true),
+    ] {
         let (valve, _) = nodes.resume(0, &nodes.led_by(0, "valve"));
         nodes.subscribe(0, valve, "valve", Qos::AtLeastOnce);
         let action = republish("valve", "${payload}", "1");
@@ -112,6 +117,9 @@ fn the_output_of_a_rule_is_void_only_if_its_input_was_not_acknowledged() {
         let (controller, _) = nodes.connect_clean(AWAY, "controller");
         nodes.isolate(AWAY, true);
         nodes.brokers[AWAY].publish(controller, "command", "open", Qos::AtLeastOnce);
+        if is_sent_before_failure {
+            nodes.settle();
+        }
         nodes.fail(AWAY);
         nodes.advance(SECOND);
         assert_eq!(is_acknowledged(&mut nodes, AWAY, controller), is_relaxed);
