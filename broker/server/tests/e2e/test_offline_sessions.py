@@ -102,9 +102,9 @@ def test_the_acl_applies_when_an_imported_session_is_resumed(broker):
         subscriptions=[{"topic": it, "qos": 1} for it in topics],
         messages=[message(it, it) for it in topics],
     )
-    client = broker.client("c", **PERSISTENT)
+    client = broker.client("c", user="ann", **PERSISTENT)
     assert client.payloads(1) == [b"open"]
-    assert [row["topic"] for row in ok(broker, "GET", "/clients/c/subscriptions")] == ["open"]
+    assert {row["topic"] for row in ok(broker, "GET", "/clients/c/subscriptions")} == set(topics)
 
 
 def test_an_import_needs_the_right_to_publish_and_viewers_list_no_payloads(broker):
