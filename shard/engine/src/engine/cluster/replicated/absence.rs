@@ -37,7 +37,7 @@ pub(super) struct Absence {
     recovery: Range<Instant>,
     /// The last time at which it was paused, cut off or marked as failed.
     end: Instant,
-    /// When the shard first began to route. Before that, no other node keeps a backlog for its sessions.
+    /// When its node was first live and in a majority. The start before that is no absence.
     started_at: Option<Instant>,
     /// The connections whose PUBLISH waits after a pause.
     held: BTreeSet<ConnectionKey>,
@@ -105,7 +105,7 @@ impl Absence {
         self.started_at.is_some_and(|it| it < end) && now < self.recovery_end(end)
     }
 
-    pub(super) fn note_routing(&mut self, now: Instant) {
+    pub(super) fn note_live(&mut self, now: Instant) {
         self.started_at.get_or_insert(now);
     }
 
@@ -185,7 +185,7 @@ impl Replicated {
         self.absence.is_recovering(now)
     }
 
-    /// Whether this shard has been in service, and now knows or suspects that it was marked as failed.
+    /// Whether this shard has been live, and now knows or suspects that it was marked as failed.
     pub(super) fn is_returning(&self, now: Instant) -> bool {
         self.absence.has_just_ended(now) || self.absence.started_at.is_some() && !self.is_live()
     }

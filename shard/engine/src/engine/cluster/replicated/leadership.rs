@@ -317,6 +317,8 @@ impl Engine {
         });
         if is_cut_off || is_failed {
             state.note_absence(now);
+        } else if has_majority && state.store.map().is_some_and(|it| it.is_live(own)) {
+            state.absence.note_live(now);
         }
         self.clients
             .diagnostics
@@ -408,7 +410,6 @@ impl Engine {
         }
         let has_routed = state.producer.view().own_stamp().is_some();
         let was_absent = has_routed && !state.producer.is_live(state.settings.generation.stamp());
-        state.absence.note_routing(now);
         if was_absent {
             state.note_absence(now);
             if let Some(catch_up) = self.clients.cluster.catch_up_mut() {
