@@ -58,6 +58,8 @@ pub(super) struct CleanTraffic {
     orders: Vec<Order>,
     /// When each machine was last paused, cut off from the majority or marked as failed.
     absent_at: BTreeMap<usize, Instant>,
+    /// Since when each subscriber has been known to the cluster. A node that is cut off at its start does not catch up.
+    serving_since: BTreeMap<usize, Instant>,
     is_stopped: bool,
     /// The latest epoch, and when it began.
     epoch: Option<(Epoch, Instant)>,
@@ -123,7 +125,7 @@ impl CleanTraffic {
                 }
             }
         }
-        self.note_absences(nodes, map, context.now);
+        self.note_absences(nodes, network, map, context.now);
         for from in 0..machines {
             for to in 0..machines {
                 self.check_path((from, to), nodes, network, context.now)?;
@@ -156,22 +158,42 @@ impl CleanTraffic {
     }
 
     /// Records the absences of the nodes that have a subscriber.
-    fn note_absences(&mut self, nodes: &[Option<Node>], map: &PartitionMap, now: Instant) {
+    fn note_absences(
+        &mut self,
+        nodes: &[Option<Node>],
+        network: &Network,
+        map: &PartitionMap,
+        now: Instant,
+    ) {
         for (to, node) in nodes.iter().enumerate().take(self.subscribers.len()) {
             let Some(node) = node.as_ref().filter(|_| self.subscribers[to].is_ready()) else {
                 self.orders[to] = Order::default();
+                self.serving_since.remove(&to);
                 continue;
             };
-            let is_linked = |other: &&Node| last_link(other, node, now).is_some();
+            let is_linked = |other: &&Node| {
+                network.is_open(other.process.machine_index(), to)
+                    && last_link(other, node, now).is_some()
+            };
             let linked = || nodes.iter().flatten().filter(is_linked);
             let is_in = |map: &PartitionMap| {
                 let cores = || map.live_nodes().filter(|it| it.weight > 0);
-                let reached =
-                    cores().filter(|core| linked().any(|it| it.process.member == core.member));
+                let reached = cores().filter(|core| {
+                    linked().any(|it| it.process.member == core.member && has_channels(node, it))
+                });
                 map.is_live(node.process.member) && 2 * reached.count() > cores().count()
             };
             if !node.is_reading(now) || !is_in(map) || !node.maps().flatten().all(is_in) {
                 self.absent_at.insert(to, now);
+                if self
+                    .serving_since
+                    .get(&to)
+                    .is_some_and(|it| now.since(*it) < SETTLING)
+                {
+                    self.serving_since.remove(&to);
+                }
+            } else {
+                self.serving_since.entry(to).or_insert(now);
             }
             let others = || {
                 nodes
@@ -183,7 +205,7 @@ impl CleanTraffic {
                 map.is_live(one.process.member)
                     && others().all(|other| last_link(one, other, now).is_some())
             };
-            if others().all(is_calm) {
+            if self.serving_since.contains_key(&to) && others().all(is_calm) {
                 let is_unreachable = now < node.paused_until || !others().any(|it| is_linked(&it));
                 self.orders[to].set_unreachable(is_unreachable);
             } else {
@@ -280,6 +302,15 @@ impl CleanTraffic {
             })
         })
     }
+}
+
+/// Whether each shard of `node` has a replication channel to `other`, by which it judges that it is not cut off.
+fn has_channels(node: &Node, other: &Node) -> bool {
+    node.process == other.process
+        || node.shards.iter().all(|shard| {
+            let mut sockets = shard.sockets.iter();
+            sockets.any(|it| it.role == Role::Channel && it.remote.0 == other.process)
+        })
 }
 
 /// The highest socket ID among the links between two nodes, if the sender runs and all of them work.

@@ -35,10 +35,7 @@ impl Clients {
         now: Instant,
         out: &mut Outputs,
     ) -> Delivered {
-        if self
-            .withhold(key, envelope.message().topic, options)
-            .is_some()
-        {
+        if self.withhold(key, envelope, options).is_some() {
             return Delivered::Done;
         }
         let Some(session) = self.sessions.get_mut(key) else {
@@ -244,7 +241,7 @@ impl Clients {
             ..DeliveryOptions::of(&delivery, &ids)
         };
         let stored = self.stored(key).filter(|_| delivery.record().is_some());
-        let withheld = self.withhold(key, message.topic(), &options);
+        let withheld = self.withhold(key, &envelope, &options);
         if withheld == Some(Discard::NotSubscribed) && options.qos != Qos::AtMostOnce {
             self.discard(key, Discard::NotSubscribed, 1);
         }

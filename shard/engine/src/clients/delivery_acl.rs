@@ -14,7 +14,7 @@ use crate::interface::{Cause, OwnedPrincipal};
 use crate::key::SessionKey;
 use crate::limits::FILTERED_SUBSCRIPTIONS_MAX;
 use crate::metrics::Discard;
-use crate::routing::DeliveryOptions;
+use crate::routing::{DeliveryOptions, Envelope};
 
 /// The filtered and denied subscriptions of a shard's sessions, by session index. Empty until there is one.
 #[derive(Debug, Default)]
@@ -246,11 +246,11 @@ impl Clients {
     pub(super) fn withhold(
         &mut self,
         key: SessionKey,
-        topic: TopicRef<'_>,
+        envelope: &Envelope<'_>,
         options: &DeliveryOptions<'_>,
     ) -> Option<Discard> {
         self.filtered.find(key)?;
-        self.count_withheld(key, topic, options)
+        self.count_withheld(key, envelope, options)
     }
 
     #[cold]
@@ -258,9 +258,10 @@ impl Clients {
     fn count_withheld(
         &mut self,
         key: SessionKey,
-        topic: TopicRef<'_>,
+        envelope: &Envelope<'_>,
         options: &DeliveryOptions<'_>,
     ) -> Option<Discard> {
+        let topic = envelope.message().topic;
         let reason = self.withholding_reason(key, topic, options.group)?;
         if reason == Discard::Revoked {
             self.counters.count_revoked(1);

@@ -194,6 +194,13 @@ impl Connection {
     /// Discards the per-packet state after `bytes` of packets were applied.
     #[inline]
     pub(crate) fn consume(&mut self, bytes: u32) {
+        if self.pending.is_some() {
+            self.consume_pending(bytes);
+        }
+    }
+
+    #[inline(never)]
+    fn consume_pending(&mut self, bytes: u32) {
         if let Some(pending) = self.pending.as_deref_mut() {
             pending.retained.consume(bytes);
             match pending.carry_over() {
