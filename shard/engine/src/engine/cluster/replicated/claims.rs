@@ -3,6 +3,7 @@
 use core::ops::ControlFlow;
 
 use shard_replication::{Claim, ClaimMessage, Endpoint};
+use store_model::Sequence;
 use wire_message::ClientId;
 
 use super::Replicated;
@@ -76,11 +77,9 @@ impl Replicated {
         if !self.store.is_loaded(self.partition_of(client.as_str())) {
             return [None, None];
         }
-        if !is_request && self.will_copies.has_tombstone(claim) {
-            return [
-                None,
-                Some(Outgoing::new(from, claim, ClaimMessage::Superseded)),
-            ];
+        let committed = Sequence(clients.store.journal().durable_through());
+        if !is_request && let Some(eviction) = self.will_copies.eviction_of(claim, committed) {
+            return [None, Some(Outgoing::new(from, claim, eviction))];
         }
         let session = clients.find(client.as_str());
         // A report finds a conflict only after both connections have been open, as when a node was cut off.

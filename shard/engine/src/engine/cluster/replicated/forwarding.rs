@@ -116,7 +116,12 @@ impl OutboxWriter<'_> {
                 Due::At(_) => state
                     .delayed
                     .load(partition_of(record.key.number), record.clone()),
-                Due::OnNodeLoss => state.will_copies.insert(record.clone(), &state.claims),
+                Due::OnNodeLoss => {
+                    // What a leader loads is committed.
+                    state
+                        .will_copies
+                        .insert(record.clone(), Sequence(0), &state.claims);
+                }
                 Due::Now(_) | Due::OnRestart => {
                     _ = self.queue_record(record.key, &record.message, None);
                 }

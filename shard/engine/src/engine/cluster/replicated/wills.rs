@@ -316,7 +316,7 @@ impl ReplicatedWills<'_> {
             Due::OnNodeLoss,
             journal.take_number().in_partition(partition.0),
         );
-        journal.push(Operation::Delay {
+        let batch = journal.push(Operation::Delay {
             number,
             due,
             message: Arc::clone(message),
@@ -326,7 +326,7 @@ impl ReplicatedWills<'_> {
             message: Arc::clone(message),
         };
         let state = self.cluster.replication();
-        state.will_copies.insert(record, &state.claims);
+        state.will_copies.insert(record, batch, &state.claims);
     }
 
     /// Deletes a record, and publishes its will unless the client has had a later connection.

@@ -3,8 +3,8 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use shard_replication::{Claim, ClaimTable, Member, PartitionId};
-use store_model::{DelayedKey, StoredDelayed};
+use shard_replication::{Claim, ClaimMessage, ClaimTable, Member, PartitionId};
+use store_model::{DelayedKey, Sequence, StoredDelayed};
 use wire_message::Instant;
 
 use super::update::{WillId, WillUpdate};
@@ -23,8 +23,14 @@ pub(crate) struct WillCopies {
 struct Owner {
     copies: BTreeMap<WillId, WillCopy>,
     /// The copies that were published or dropped while the process was unreachable, until it has ended their connections or is gone.
-    tombstones: BTreeMap<WillId, DelayedKey>,
+    tombstones: BTreeMap<WillId, Tombstone>,
     unreachable_since: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Tombstone {
+    key: DelayedKey,
+    batch: Sequence,
 }
 
 #[derive(Debug)]
@@ -61,11 +67,13 @@ pub(super) enum Presence {
 }
 
 impl WillCopies {
-    pub(crate) fn insert(&mut self, record: StoredDelayed, claims: &ClaimTable) {
+    /// Adds a record that is committed once `batch` is.
+    pub(crate) fn insert(&mut self, record: StoredDelayed, batch: Sequence, claims: &ClaimTable) {
         match WillUpdate::decode(&record.message) {
             Some(WillUpdate::Publish(id, owner)) => {
                 let owner = self.by_owner.entry(owner).or_default();
-                owner.tombstones.insert(id, record.key);
+                let key = record.key;
+                owner.tombstones.insert(id, Tombstone { key, batch });
             }
             Some(WillUpdate::Copy(id, owner, ..)) => {
                 let copy = WillCopy {
@@ -100,18 +108,26 @@ impl WillCopies {
     pub(super) fn remove(&mut self, owner: Member, id: WillId) -> Option<WillRecord> {
         let owner = self.by_owner.get_mut(&owner)?;
         let copy = owner.copies.remove(&id).map(WillRecord::Copy);
-        copy.or_else(|| owner.tombstones.remove(&id).map(WillRecord::Tombstone))
+        copy.or_else(|| Some(WillRecord::Tombstone(owner.tombstones.remove(&id)?.key)))
     }
 
-    /// Whether the will of the connection with this claim has been published or dropped.
-    pub(crate) fn has_tombstone(&self, claim: Claim) -> bool {
+    /// How to end the connection with this claim, if its will has been published or dropped.
+    ///
+    /// A deposed leader never commits its tombstone, and the next one still has the copy. So only a committed one discards the will.
+    pub(crate) fn eviction_of(&self, claim: Claim, committed: Sequence) -> Option<ClaimMessage> {
         let id = WillId {
             client: claim.client,
             number: claim.number.0,
         };
-        self.by_owner
+        let tombstone = self
+            .by_owner
             .values()
-            .any(|it| it.tombstones.contains_key(&id))
+            .find_map(|it| it.tombstones.get(&id))?;
+        Some(if tombstone.batch <= committed {
+            ClaimMessage::Superseded
+        } else {
+            ClaimMessage::Evicted
+        })
     }
 
     pub(crate) fn unload(&mut self, lost: &BTreeSet<PartitionId>) {
@@ -121,7 +137,7 @@ impl WillCopies {
         };
         for owner in self.by_owner.values_mut() {
             owner.copies.retain(|_, it| is_kept(it.record.key));
-            owner.tombstones.retain(|_, key| is_kept(*key));
+            owner.tombstones.retain(|_, it| is_kept(it.key));
         }
     }
 
@@ -168,7 +184,7 @@ impl Owner {
         }
         let entry = self.tombstones.first_entry();
         let entry = entry.filter(|_| presence == Presence::Gone)?;
-        Some(WillRecord::Tombstone(entry.remove()))
+        Some(WillRecord::Tombstone(entry.remove().key))
     }
 }
 
@@ -210,7 +226,7 @@ mod tests {
                 due: Due::OnNodeLoss,
                 number: Number(id.number),
             };
-            copies.insert(StoredDelayed { key, message }, claims);
+            copies.insert(StoredDelayed { key, message }, Sequence(0), claims);
         }
         copies
     }
@@ -219,6 +235,30 @@ mod tests {
         [1, 2]
             .map(connection)
             .map(|(owner, id)| copies.by_owner[&owner].copies[&id].is_outdated)
+    }
+
+    #[test]
+    fn a_tombstone_discards_the_will_only_once_it_is_committed() {
+        let (mut copies, (owner, id)) = (WillCopies::default(), connection(1));
+        let claim = Claim {
+            client: id.client,
+            number: ClaimNumber(id.number),
+        };
+        assert_eq!(copies.eviction_of(claim, Sequence(5)), None);
+        let key = DelayedKey {
+            due: Due::OnNodeLoss,
+            number: Number(1),
+        };
+        let message = WillUpdate::Publish(id, owner).encode(Instant::ZERO);
+        copies.insert(
+            StoredDelayed { key, message },
+            Sequence(5),
+            &ClaimTable::default(),
+        );
+        assert_eq!(
+            [4, 5].map(|it| copies.eviction_of(claim, Sequence(it))),
+            [Some(ClaimMessage::Evicted), Some(ClaimMessage::Superseded)]
+        );
     }
 
     #[test]
