@@ -199,6 +199,12 @@ fn a_node_that_fails_while_it_starts_makes_its_devices_announce_themselves_again
     assert_eq!(run_replicated(357, false).violation, None);
 }
 
+/// In this seed, one of two nodes is cut off just after a third has joined, and then the leader that has its wills.
+#[test]
+fn a_node_that_is_cut_off_with_an_old_map_leaves_its_wills_to_the_leaders() {
+    assert_eq!(run_replicated(615, false).violation, None);
+}
+
 #[test]
 fn a_seed_repeats_exactly() {
     let [first, second] = [1, 1].map(|seed| run_replicated(seed, true));

@@ -208,6 +208,14 @@ impl Replicated {
 }
 
 impl Cluster {
+    /// Whether a node has a link to this shard, but is not in its partition map.
+    pub(super) fn knows_unregistered_node(&self) -> bool {
+        let map = self.replicated.as_ref().and_then(|it| it.store.map());
+        let peers = self.members.linked().iter();
+        let mut nodes = peers.filter_map(|peer| self.members.node(peer));
+        map.is_some_and(|map| nodes.any(|it| map.registration(it).is_none()))
+    }
+
     /// Whether a node sent a transmission before it was last marked as failed. It will send it again unless it is void.
     pub(in crate::engine::cluster) fn is_fenced(&self, from: Peer, tag: DeliveryTag) -> bool {
         let Some(failures) = self.replicated.as_ref().map(|it| &it.absence.failures) else {
