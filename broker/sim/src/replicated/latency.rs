@@ -18,12 +18,12 @@ mod client;
 mod order;
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_link::link::Epoch;
 use shard_engine::Engine;
-use shard_replication::PartitionMap;
+use shard_replication::{Member, PartitionMap};
 use wire_message::{Instant, Qos};
 
 use self::client::{CleanClient, Job};
@@ -58,6 +58,8 @@ pub(super) struct CleanTraffic {
     orders: Vec<Order>,
     /// When each machine was last paused, cut off from the majority or marked as failed.
     absent_at: BTreeMap<usize, Instant>,
+    /// The processes that have been present. The start before that is no absence.
+    joined: BTreeSet<Member>,
     /// Since when each subscriber has been known to the cluster. A node that is cut off at its start does not catch up.
     serving_since: BTreeMap<usize, Instant>,
     is_stopped: bool,
@@ -166,9 +168,9 @@ impl CleanTraffic {
         now: Instant,
     ) {
         for (to, node) in nodes.iter().enumerate().take(self.subscribers.len()) {
-            let Some(node) = node.as_ref().filter(|_| self.subscribers[to].is_ready()) else {
-                self.orders[to] = Order::default();
+            let Some(node) = node else {
                 self.serving_since.remove(&to);
+                self.orders[to] = Order::default();
                 continue;
             };
             let is_linked = |other: &&Node| {
@@ -183,17 +185,17 @@ impl CleanTraffic {
                 });
                 map.is_live(node.process.member) && 2 * reached.count() > cores().count()
             };
-            if !node.is_reading(now) || !is_in(map) || !node.maps().flatten().all(is_in) {
+            let is_present =
+                node.is_reading(now) && is_in(map) && node.maps().all(|it| it.is_some_and(is_in));
+            let is_ready = self.subscribers[to].is_ready();
+            if is_present {
+                self.joined.insert(node.process.member);
+            } else if is_ready || self.joined.contains(&node.process.member) {
                 self.absent_at.insert(to, now);
-                if self
-                    .serving_since
-                    .get(&to)
-                    .is_some_and(|it| now.since(*it) < SETTLING)
-                {
-                    self.serving_since.remove(&to);
-                }
-            } else {
-                self.serving_since.entry(to).or_insert(now);
+            }
+            let since = *self.serving_since.entry(to).or_insert(now);
+            if !is_ready || !is_present && now.since(since) < SETTLING {
+                self.serving_since.remove(&to);
             }
             let others = || {
                 nodes

@@ -39,6 +39,8 @@ pub(super) struct Absence {
     end: Instant,
     /// When its node was first live and in a majority. The start before that is no absence.
     started_at: Option<Instant>,
+    /// Whether it knew a node that its map lacks when it last had a majority. Such a node is forgotten once it is unreachable.
+    pub(super) knew_new_node: bool,
     /// The connections whose PUBLISH waits after a pause.
     held: BTreeSet<ConnectionKey>,
     /// The latest epoch in which each node was marked as failed. At [`FAILURES_MAX`], removed nodes are forgotten.

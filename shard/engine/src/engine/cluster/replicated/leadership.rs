@@ -290,7 +290,7 @@ impl Engine {
 
     /// Begins to disconnect the hosted clients of a shard that may not learn that it is deposed: it is in a minority, or its disk hangs.
     pub(super) fn check_isolation(&mut self, now: Instant) {
-        let is_joined_by_other = self.cluster.knows_unregistered_node();
+        let knows_new_node = self.cluster.knows_unregistered_node();
         let state = self.cluster.replication();
         let (mut live, mut reached) = (0, 0);
         let nodes = state
@@ -305,8 +305,11 @@ impl Engine {
         }
         let has_majority = 2 * reached > live;
         let failed = state.store.map().map_or(0, |it| it.failed_nodes().count());
+        if has_majority {
+            state.absence.knew_new_node = knows_new_node;
+        }
         // One peer cannot go on alone, unless a third node has joined in a later map.
-        let is_cut_off = !has_majority && (live + failed > 2 || live > 1 && is_joined_by_other);
+        let is_cut_off = !has_majority && (live + failed > 2 || state.absence.knew_new_node);
         let is_routing = state.readiness.stage() == Stage::Routing;
         state.absence.set_cut_off(is_cut_off, is_routing, now);
         // `begin_routing` finds a failure only if the shard has routed before it.
