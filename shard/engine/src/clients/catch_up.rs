@@ -12,8 +12,11 @@ use wire_message::{Instant, Message, MessageRef, PublisherId, Qos};
 /// Bytes of a shard's collected messages. Full: they are delivered, and the rest of the backlogs follows as it arrives.
 const COLLECTED_BYTES_MAX: usize = 64 << 20;
 
-/// The failover timeouts for which a message is kept, however often links resume. Full: the same.
+/// The failover timeouts for which a shard collects after a link has resumed. Full: the same.
 const COLLECTING_TIMEOUTS_MAX: u32 = 4;
+
+/// The same after the first link, however often links resume.
+const TOTAL_TIMEOUTS_MAX: u32 = 16;
 
 /// Collected messages that are delivered in a turn, besides one for each new one. Full: the next turn continues.
 const RELEASES_PER_TURN_MAX: usize = 1024;
@@ -34,6 +37,8 @@ enum Phase {
         /// Until when the partition map may predate the absence.
         stale_until: Instant,
         deadline: Instant,
+        /// The latest deadline.
+        limit: Instant,
         /// Since when the shard is in service again.
         serving_since: Option<Instant>,
         /// Whether a message from before that has arrived since the last tick.
@@ -59,15 +64,14 @@ impl Default for CatchUp {
 impl CatchUp {
     /// Records that a link has resumed, whose backlog follows.
     pub(crate) fn handle_link(&mut self, failover_timeout: Duration, now: Instant) {
-        let deadline = match self.phase {
-            Phase::Collecting { deadline, .. } if !self.messages.is_empty() => deadline,
-            Phase::Collecting { .. } | Phase::Releasing { .. } => {
-                now + failover_timeout * COLLECTING_TIMEOUTS_MAX
-            }
+        let limit = match self.phase {
+            Phase::Collecting { limit, .. } => limit,
+            Phase::Releasing { .. } => now + failover_timeout * TOTAL_TIMEOUTS_MAX,
         };
         self.phase = Phase::Collecting {
             stale_until: now + failover_timeout,
-            deadline,
+            deadline: limit.min(now + failover_timeout * COLLECTING_TIMEOUTS_MAX),
+            limit,
             serving_since: None,
             has_backlog: false,
         };
@@ -87,6 +91,7 @@ impl CatchUp {
             deadline,
             serving_since,
             has_backlog,
+            ..
         } = &mut self.phase
         else {
             return;
@@ -217,11 +222,21 @@ mod tests {
         let mut catch_up = collecting();
         catch_up.push(message(1, 20, b"a"));
         catch_up.push(message(1, 20, b"b"));
-        catch_up.handle_link(TIMEOUT, at(3000));
         catch_up.tick(false, at(4999));
         assert_eq!(released(&mut catch_up), b"");
         catch_up.tick(false, at(5000));
         assert_eq!(released(&mut catch_up), b"ab");
+    }
+
+    #[test]
+    fn links_that_keep_resuming_prolong_the_collection_up_to_a_limit() {
+        let mut catch_up = collecting();
+        for second in 2..=17 {
+            assert!(!catch_up.is_releasing());
+            catch_up.handle_link(TIMEOUT, at(second * 1000));
+            catch_up.tick(false, at(second * 1000));
+        }
+        assert!(catch_up.is_releasing());
     }
 
     #[test]

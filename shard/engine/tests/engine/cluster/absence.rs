@@ -122,8 +122,10 @@ fn the_output_of_a_rule_is_void_only_if_its_input_was_not_acknowledged() {
         }
         nodes.fail(AWAY);
         nodes.advance(SECOND);
-        assert_eq!(is_acknowledged(&mut nodes, AWAY, controller), is_relaxed);
         rejoin(&mut nodes);
+        let packets = nodes.brokers[AWAY].take(controller);
+        let has_puback = packets.iter().any(|it| it.starts_with("Puback"));
+        assert_eq!(has_puback, is_relaxed, "{packets:?}");
         assert_eq!(nodes.brokers[0].payloads(valve).is_empty(), !is_relaxed);
         assert_eq!(nodes.brokers[AWAY].is_closed(controller), !is_relaxed);
     }
