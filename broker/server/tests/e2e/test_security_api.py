@@ -104,6 +104,7 @@ def test_an_inline_secret_verifies_tokens_and_a_bad_one_changes_nothing(broker):
 
 
 def test_acl_sources_decide_in_their_order_and_the_tester_agrees(broker, server):
+    broker.expect_log("config_refused")
     assert check(broker, action="publish", topic="a")["result"] == "allow"
     rules = '{deny, all, publish, ["secret/#"]}.\n{allow, all, all, ["open/#"]}.'
     assert api(broker, "POST", SOURCES, {"type": "file", "rules": rules})[0] == 200
