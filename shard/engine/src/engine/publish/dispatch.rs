@@ -1,6 +1,6 @@
 //! Sends a PUBLISH that has passed all checks on its way: delayed, retained, to the outbox, or to its subscribers.
 
-use wire_message::{Instant, MessageRef};
+use wire_message::{Instant, MessageRef, Qos};
 use wire_mqtt::{Publish, ReasonCode};
 
 use super::route::{Routed, Scope};
@@ -123,7 +123,9 @@ impl Engine {
         out: &mut Outputs,
     ) -> Step {
         let message = *envelope.message();
-        envelope.dedup = self.clients.dedup_tag_for(session, publish, now);
+        if publish.qos == Qos::ExactlyOnce {
+            envelope.dedup = self.clients.dedup_tag_for(session, publish, now);
+        }
         envelope.is_urgent = self.clients.is_strict(key);
         envelope.waiting_publisher = envelope.is_urgent.then_some(key);
         envelope.is_new = true;
