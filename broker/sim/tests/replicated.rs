@@ -193,6 +193,12 @@ fn a_node_that_has_missed_its_failure_voids_its_publishes() {
     }
 }
 
+/// In this seed, a cut ends after the others have gone on, and before the node has closed its channels.
+#[test]
+fn a_node_catches_up_after_a_cut_that_it_has_hardly_noticed() {
+    assert_eq!(run_replicated(205, false).violation, None);
+}
+
 /// In this seed, a restarted node accepts devices and is failed before it has ever routed. Their earlier wills are then published.
 #[test]
 fn a_node_that_fails_while_it_starts_makes_its_devices_announce_themselves_again() {

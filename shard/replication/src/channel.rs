@@ -72,6 +72,8 @@ struct Channel {
     incarnation: Incarnation,
     shards: u16,
     input: BytesMut,
+    /// The calls of [`Channels::tick`] since bytes were last received.
+    silent_ticks: u32,
     output: Vec<u8>,
     /// The bytes of `output` that the driver has taken.
     taken: usize,
@@ -92,6 +94,7 @@ impl Channels {
             incarnation,
             shards: shards.max(1),
             input: BytesMut::new(),
+            silent_ticks: 0,
             output: Vec::new(),
             taken: 0,
             taken_total: 0,
@@ -121,6 +124,19 @@ impl Channels {
     #[must_use]
     pub fn reaches(&self, member: Member) -> bool {
         self.first_to(member).is_some()
+    }
+
+    /// Counts a tick of the caller's clock on every channel.
+    pub fn tick(&mut self) {
+        for channel in self.open.values_mut() {
+            channel.silent_ticks = channel.silent_ticks.saturating_add(1);
+        }
+    }
+
+    /// The ticks for which an open channel to `member` has received nothing.
+    #[must_use]
+    pub fn silent_ticks(&self, member: Member) -> Option<u32> {
+        self.first_to(member).map(|it| it.silent_ticks)
     }
 
     #[inline]
@@ -298,6 +314,7 @@ impl Channels {
     pub fn receive(&mut self, from: Endpoint, bytes: &[u8]) {
         if let Some(channel) = self.open.get_mut(&from) {
             channel.input.extend_from_slice(bytes);
+            channel.silent_ticks = 0;
         }
     }
 

@@ -41,6 +41,11 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<(), LinkError> {
+        // This link may have stayed open during a cut in which another node went on without this one.
+        if (self.cluster.replicated.as_mut()).is_some_and(|it| it.end_silence()) {
+            self.clients.now = now;
+            self.reopen_inbound_link(key, out);
+        }
         let Some(link) = self.cluster.inbound_links.get_mut(key) else {
             return Ok(());
         };

@@ -31,6 +31,10 @@ pub(super) struct Absence {
     isolated_at: Instant,
     /// The end of the last pause that was long enough for a failover.
     resumed_at: Instant,
+    /// The last time at which a majority had been silent for that long.
+    silent_at: Instant,
+    /// Whether no link has had frames since then.
+    awaits_frames: bool,
     /// Until when all publishes of older connections wait after it, and not only retained ones.
     holds_all_until: Instant,
     /// From the end of the last pause or cut, until the shard has found its closed connections and rejoined the cluster.
@@ -40,7 +44,7 @@ pub(super) struct Absence {
     /// When its node was first live and in a majority. The start before that is no absence.
     started_at: Option<Instant>,
     /// Whether it knew a node that its map lacks when it last had a majority. Such a node is forgotten once it is unreachable.
-    pub(super) knew_new_node: bool,
+    knew_new_node: bool,
     /// The connections whose PUBLISH waits after a pause.
     held: BTreeSet<ConnectionKey>,
     /// The latest epoch in which each node was marked as failed. At [`FAILURES_MAX`], removed nodes are forgotten.
@@ -59,10 +63,27 @@ impl Absence {
         start + self.failover_timeout * 2
     }
 
+    /// Whether the other nodes may go on after a pause or a cut of this length. They count from the last heartbeat before it.
+    pub(super) fn allows_failover(&self, length: Duration) -> bool {
+        length >= self.failover_timeout * 3 / 4
+    }
+
+    /// Records that a majority is silent on channels that are still open.
+    pub(super) const fn note_silence(&mut self, now: Instant) {
+        (self.silent_at, self.awaits_frames) = (now, true);
+    }
+
+    /// Whether the map lacks a node that this shard knew when it last had a majority.
+    pub(super) const fn has_missed_node(&mut self, has_majority: bool, knows_one: bool) -> bool {
+        if has_majority {
+            self.knew_new_node = knows_one;
+        }
+        self.knew_new_node
+    }
+
     /// Records a pause, and returns whether it was as long as the failover timeout.
     fn handle_pause(&mut self, length: Duration, now: Instant) -> bool {
-        // The other nodes count from the last heartbeat before the pause.
-        if length >= self.failover_timeout * 3 / 4 {
+        if self.allows_failover(length) {
             self.resumed_at = now;
         }
         let is_long = length >= self.failover_timeout;
@@ -101,9 +122,9 @@ impl Absence {
         time < self.end
     }
 
-    /// Whether an absence, or a pause that may have been one, has ended so recently that the links are still resuming.
+    /// Whether an absence, or a pause or silence that may have been one, has ended so recently that the links are still resuming.
     fn has_just_ended(&self, now: Instant) -> bool {
-        let end = self.end.max(self.resumed_at);
+        let end = self.end.max(self.resumed_at).max(self.silent_at);
         self.started_at.is_some_and(|it| it < end) && now < self.recovery_end(end)
     }
 
@@ -158,6 +179,11 @@ impl Replicated {
             self.note_absence(now);
         }
         self.absence.is_holding(now)
+    }
+
+    /// Records that a link has frames, and returns whether they are the first after a silence.
+    pub(crate) fn end_silence(&mut self) -> bool {
+        core::mem::take(&mut self.absence.awaits_frames)
     }
 
     /// Whether a pause that was long enough for a failover has ended at `now`.

@@ -1,5 +1,6 @@
 //! Following the partition map: loading and unloading sessions with their interest, and passing the journal through the replicas.
 
+use core::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -9,11 +10,11 @@ use store_model::{Event, StoredSession};
 use wire_message::{FilterTarget, Instant, ShardSet};
 use wire_mqtt::ReasonCode;
 
-use super::Replicated;
 use super::disks::leader_share;
 use super::limits::ISOLATED_SESSIONS_PER_TICK_MAX;
 use super::readiness::Stage;
 use super::view::View;
+use super::{RETRY_INTERVAL_MS, Replicated};
 use crate::engine::Engine;
 use crate::engine::cluster::liveness::Liveness;
 use crate::interface::{Cause, Interested, Output, Outputs, RequestId, RingMessage};
@@ -292,7 +293,8 @@ impl Engine {
     pub(super) fn check_isolation(&mut self, now: Instant) {
         let knows_new_node = self.cluster.knows_unregistered_node();
         let state = self.cluster.replication();
-        let (mut live, mut reached) = (0, 0);
+        let (mut live, mut reached, mut heard) = (0, 0, 0);
+        state.channels.tick();
         let nodes = state
             .store
             .map()
@@ -300,16 +302,21 @@ impl Engine {
             .flat_map(PartitionMap::live_nodes);
         for member in nodes.filter(|it| it.weight > 0).map(|it| it.member) {
             live += 1;
-            reached +=
-                usize::from(member == state.settings.member || state.channels.reaches(member));
+            let is_own = member == state.settings.member;
+            let silence = state.channels.silent_ticks(member).or(is_own.then_some(0));
+            let silence = silence.map(|it| Duration::from_millis(RETRY_INTERVAL_MS.into()) * it);
+            reached += usize::from(silence.is_some());
+            heard += usize::from(silence.is_some_and(|it| !state.absence.allows_failover(it)));
         }
         let has_majority = 2 * reached > live;
         let failed = state.store.map().map_or(0, |it| it.failed_nodes().count());
-        if has_majority {
-            state.absence.knew_new_node = knows_new_node;
-        }
+        let has_missed_node = state.absence.has_missed_node(has_majority, knows_new_node);
         // One peer cannot go on alone, unless a third node has joined in a later map.
-        let is_cut_off = !has_majority && (live + failed > 2 || state.absence.knew_new_node);
+        let can_go_on = live + failed > 2 || has_missed_node;
+        let is_cut_off = !has_majority && can_go_on;
+        if has_majority && 2 * heard <= live && can_go_on {
+            state.absence.note_silence(now);
+        }
         let is_routing = state.readiness.stage() == Stage::Routing;
         state.absence.set_cut_off(is_cut_off, is_routing, now);
         // `begin_routing` finds a failure only if the shard has routed before it.
