@@ -14,6 +14,7 @@ mod ring;
 mod stream;
 mod stream_metadata;
 mod trace;
+mod violation;
 
 pub use self::activity::{Activity, ActivityPage, ActivityQuery};
 pub use self::admin::{
@@ -50,3 +51,4 @@ pub use self::stream::{
 };
 pub use self::stream_metadata::{STREAM_GRACE_PERIOD, StoredStream, StreamMismatch};
 pub use self::trace::{AclTrace, TopicCounts, TraceEvent, TraceTarget, TracedPublish};
+pub(crate) use self::violation::Violation;

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use shard_session::DropReason;
 use store_model::WallClock;
 use wire_message::{ClientId, Instant, Message, Qos, Seed};
-use wire_mqtt::ReasonCode;
+use wire_mqtt::{ReasonCode, Version};
 
 use self::congestion::Congestion;
 use self::denials::Denials;
@@ -25,7 +25,7 @@ use self::slow_subscribers::SlowSubscribers;
 use super::connection::Connection;
 use super::pending::Wait;
 use super::{Clients, limit};
-use crate::interface::{AdminReply, Cause, Diagnostic, SampledDrop};
+use crate::interface::{AdminReply, Cause, Diagnostic, SampledDrop, Violation};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{
     DIAGNOSTIC_GROUPS, DIAGNOSTIC_TOPIC_BYTES_MAX, DIAGNOSTICS_PER_GROUP, DROP_EXAMPLES_MAX,
@@ -102,6 +102,14 @@ impl Diagnostics {
     }
 }
 
+/// What explains a cause further.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Detail {
+    /// The name of a limit.
+    Limit(&'static str),
+    Violation(Violation, Version),
+}
+
 /// One kind of problem of one client, and how often it occurred.
 #[derive(Clone, Debug)]
 struct Entry {
@@ -109,7 +117,7 @@ struct Entry {
     client: u64,
     cause: Cause,
     reason: Option<ReasonCode>,
-    limit: Option<&'static str>,
+    detail: Option<Detail>,
     /// Whether it occurred for lack of a majority.
     is_in_minority: bool,
     topic: Option<Box<str>>,
@@ -121,10 +129,16 @@ struct Entry {
 impl Entry {
     fn view(&self, clock: WallClock) -> Diagnostic {
         let in_minority = self.cause.in_minority().filter(|_| self.is_in_minority);
+        let (limit, violation) = match self.detail {
+            Some(Detail::Limit(limit)) => (Some(limit), None),
+            Some(Detail::Violation(it, version)) => (None, Some(it.describe(version))),
+            None => (None, None),
+        };
         Diagnostic {
             cause: self.cause,
             reason: self.reason,
-            limit: self.limit,
+            limit,
+            violation,
             about: in_minority.map(|(_, about)| about),
             topic: self.topic.clone(),
             times: self.times,
@@ -188,6 +202,23 @@ impl RecentDiagnostics {
         topic: Option<&str>,
         now: Instant,
     ) {
+        self.add(
+            client,
+            (cause, reason),
+            limit.map(Detail::Limit),
+            topic,
+            now,
+        );
+    }
+
+    fn add(
+        &mut self,
+        client: &str,
+        (cause, reason): (Cause, Option<ReasonCode>),
+        detail: Option<Detail>,
+        topic: Option<&str>,
+        now: Instant,
+    ) {
         if self.slots.is_empty() {
             self.slots = vec![None; DIAGNOSTIC_GROUPS * DIAGNOSTICS_PER_GROUP];
         }
@@ -200,8 +231,8 @@ impl RecentDiagnostics {
         let is_same = |entry: &Entry| entry.client == client && entry.cause == cause;
         let known = slots.iter_mut().flatten().find(|entry| {
             is_same(entry)
-                && (entry.reason, entry.limit, entry.is_in_minority)
-                    == (reason, limit, is_in_minority)
+                && (entry.reason, entry.detail, entry.is_in_minority)
+                    == (reason, detail, is_in_minority)
                 && entry.topic.as_deref() == topic
         });
         if let Some(entry) = known {
@@ -222,7 +253,7 @@ impl RecentDiagnostics {
                 client,
                 cause,
                 reason,
-                limit,
+                detail,
                 is_in_minority,
                 topic: topic.map(Into::into),
                 times: 1,
@@ -356,14 +387,25 @@ impl Clients {
 
     /// Records why a connection ended, given the reason string of the disconnect event.
     pub(crate) fn note_end(&mut self, key: SessionKey, connection: &Connection, reason: &str) {
-        let limit = connection.pending.as_ref();
-        let limit = limit.and_then(|it| it.limit);
-        if let Some(session) = limit.and_then(|_| self.sessions.get(key)) {
-            let (client, cause) = (session.client.as_str(), (Cause::LimitExceeded, None));
-            let recent = &mut self.diagnostics.recent;
-            recent.note_with_limit(client, cause, limit, None, self.now);
-        } else if let Some(cause) = Cause::of_disconnect(reason) {
-            self.note(key, cause, None);
+        let pending = connection.pending.as_deref();
+        let (cause, detail) = match (
+            pending.and_then(|it| it.limit),
+            Cause::of_disconnect(reason),
+        ) {
+            (Some(limit), _) => (Cause::LimitExceeded, Some(Detail::Limit(limit))),
+            (None, Some(cause @ Cause::ProtocolError)) => {
+                let violation = pending.and_then(|it| it.violation);
+                (
+                    cause,
+                    violation.map(|it| Detail::Violation(it, connection.version)),
+                )
+            }
+            (None, Some(cause)) => return self.note(key, cause, None),
+            (None, None) => return,
+        };
+        if let Some(session) = self.sessions.get(key) {
+            let (client, recent) = (session.client.as_str(), &mut self.diagnostics.recent);
+            recent.add(client, (cause, None), detail, None, self.now);
         }
     }
 

@@ -14,7 +14,7 @@ use crate::access::{
     AclRequest, Certificate, DeferringPolicy, Granted, LoadedRules, PeerProcess, Permission,
     TransportInfo,
 };
-use crate::interface::{AuthState, Cause};
+use crate::interface::{AuthState, Cause, Violation};
 use crate::key::SessionKey;
 use crate::routing::PinnedRoute;
 
@@ -33,6 +33,8 @@ pub(crate) struct PendingPacket {
     pub(crate) retained: RetainedRuns,
     /// The limit that ends or refuses the connection, as `skein why` names it.
     pub(crate) limit: Option<&'static str>,
+    /// The mistake that ends it.
+    pub(crate) violation: Option<Violation>,
     /// The reason that EMQX gives for the end of the connection, if it differs.
     pub(super) emqx_reason: Option<&'static str>,
     /// Whether the packet has ID 0 and is not acknowledged yet.

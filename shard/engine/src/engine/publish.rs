@@ -32,7 +32,7 @@ use wire_mqtt::{PayloadFormat, Publish, ReasonCode};
 use super::Engine;
 use super::receive::Step;
 use crate::clients::{Author, EffectiveTopic, is_within_limits, limit};
-use crate::interface::Outputs;
+use crate::interface::{Outputs, Violation};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
 
@@ -76,6 +76,9 @@ impl Engine {
             Ok(topic) => topic,
             Err(reason @ ReasonCode::QuotaExceeded) => {
                 return self.disconnect_over_limit(key, reason, limit::ALIAS_BYTES, now, out);
+            }
+            Err(ReasonCode::ProtocolError) => {
+                return self.disconnect_violator(key, Violation::UnknownAlias, now, out);
             }
             Err(reason) => return self.disconnect(key, reason, now, out),
         };

@@ -9,7 +9,7 @@ use wire_mqtt::{
 use super::Engine;
 use super::connect::guess_protocol;
 use crate::clients::{Wait, limit};
-use crate::interface::{MemoryPressure, Next, Outputs, Received};
+use crate::interface::{MemoryPressure, Next, Outputs, Received, Violation};
 use crate::key::ConnectionKey;
 use crate::limits::{PACKETS_PER_TURN_MAX, SHORT_PACKET_BYTES_MAX};
 use crate::metrics::RefusalCause;
@@ -390,12 +390,15 @@ impl Engine {
             }
             Packet::Disconnect(disconnect) => self.handle_disconnect(key, disconnect, now, out),
             Packet::Auth(auth) => self.handle_auth(key, auth, now, out),
-            // [v5 3.1.0-2], [v311 3.1.0-2]; the others only a server sends.
-            Packet::Connect(_)
-            | Packet::Connack(_)
-            | Packet::Suback(_)
-            | Packet::Unsuback(_)
-            | Packet::Pingresp => self.disconnect(key, ReasonCode::ProtocolError, now, out),
+            // [v5 3.1.0-2], [v311 3.1.0-2].
+            Packet::Connect(_) => self.disconnect_violator(key, Violation::SecondConnect, now, out),
+            Packet::Connack(_) | Packet::Suback(_) | Packet::Unsuback(_) | Packet::Pingresp => self
+                .disconnect_violator(
+                    key,
+                    Violation::Malformed(DecodeError::WrongDirection),
+                    now,
+                    out,
+                ),
         }
     }
 
@@ -418,14 +421,16 @@ impl Engine {
             return Step::Gone;
         };
         if connection.session.is_some() {
-            let (why, reason) = (error.to_string(), error.reason_code());
-            // A malformed second CONNECT can yield a reason code that is invalid in DISCONNECT.
-            let reason = if reason.fits(PacketType::Disconnect, Side::Client) {
-                reason
+            // Only a malformed CONNECT can yield a reason code that is invalid in DISCONNECT.
+            let violation = if error
+                .reason_code()
+                .fits(PacketType::Disconnect, Side::Client)
+            {
+                Violation::Malformed(error)
             } else {
-                ReasonCode::ProtocolError
+                Violation::SecondConnect
             };
-            return self.disconnect_because(key, reason, Some(&why), now, out);
+            return self.disconnect_violator(key, violation, now, out);
         }
         self.refuse_malformed_connect(key, bytes, error, now, out)
     }

@@ -25,7 +25,7 @@ use self::options::{start_property, subscription_options, wait_property};
 use super::Engine;
 use super::receive::Step;
 use crate::clients::{Authorization, TimerId, Wait, is_within_limits, limit};
-use crate::interface::{Cause, ControlRequestId, CopyOutcome, Outputs, RingMessage};
+use crate::interface::{Cause, ControlRequestId, CopyOutcome, Outputs, RingMessage, Violation};
 use crate::key::{ConnectionKey, OfSubscribe, SessionKey, SubscribeKey};
 use crate::limits::FILTERS_PER_TURN_MAX;
 use crate::routing::Request;
@@ -120,11 +120,14 @@ impl Engine {
         let is_v5 = connection.is_some_and(|connection| connection.version == Version::V5);
         let shared = |request: &FilterRequest<'_>| request.filter.starts_with("$share/");
         // [v5 3.8.3-4]; [v311 4.7.3-1] with [v311 4.8.0-1].
-        let violates = |request: FilterRequest<'_>| {
-            request.no_local && shared(&request) || request.filter.is_empty() && !is_v5
-        };
-        if subscribe.requests.iter().any(violates) {
-            return self.disconnect(key, ReasonCode::ProtocolError, now, out);
+        let violation = subscribe.requests.iter().find_map(|request| {
+            if request.no_local && shared(&request) {
+                return Some(Violation::SharedNoLocal);
+            }
+            (request.filter.is_empty() && !is_v5).then_some(Violation::EmptyFilter)
+        });
+        if let Some(violation) = violation {
+            return self.disconnect_violator(key, violation, now, out);
         }
         let (authorization, decision_counts) = self
             .acl_handler()

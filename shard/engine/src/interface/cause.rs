@@ -90,7 +90,9 @@ causes! {
     QuotaExceeded = "quota_exceeded", "disconnect";
     /// An internal error of the broker: please report it
     InternalError = "internal_error", "disconnect";
-    /// The client violated the MQTT protocol, or its credentials expired
+    /// The client's credentials expired
+    CredentialsExpired = "credentials_expired", "disconnect";
+    /// The client violated the MQTT protocol
     ProtocolError = "protocol_error", "disconnect";
     /// Reading from the client was paused by a rate limit
     Throttled = "throttled", "delay";
@@ -132,6 +134,7 @@ impl Cause {
         Some(match reason {
             "acl_unavailable" => Self::AclUnavailable,
             "cluster_change" => Self::ClusterChange,
+            "credentials_expired" => Self::CredentialsExpired,
             "frame_too_large" => Self::PacketTooLarge,
             "internal_error" => Self::InternalError,
             "keepalive_timeout" => Self::KeepAliveTimeout,

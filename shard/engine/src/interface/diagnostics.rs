@@ -107,6 +107,8 @@ pub struct Diagnostic {
     pub reason: Option<ReasonCode>,
     /// The limit behind it, usually a configuration key in backticks.
     pub limit: Option<&'static str>,
+    /// The client's mistake, with the rule of MQTT that it broke.
+    pub violation: Option<String>,
     /// A sentence that is more exact than [`Cause::about`], and replaces it.
     pub about: Option<&'static str>,
     /// The topic or filter, truncated if long.

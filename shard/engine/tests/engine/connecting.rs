@@ -55,6 +55,46 @@ fn a_second_connect_is_a_protocol_error_whatever_else_is_wrong_with_it() {
 }
 
 #[test]
+fn the_diagnosis_names_the_rule_that_a_client_broke() {
+    let (v3, v5) = (Version::V311, Version::V5);
+    let mistakes: [(_, &[u8], _); 8] = [
+        (v3, b"\x30\x03\0\x01#", "wildcard [MQTT-3.3.2-2]"),
+        (v3, b"\x30\x03\0\x01\xb0", "UTF-8 [MQTT-1.5.3-1]"),
+        (v5, b"\x30\x04\0\x01\xb0\0", "UTF-8 [MQTT-1.5.4-1]"),
+        (
+            v3,
+            b"\x30\x03\0\x01\n",
+            "non-character [MQTT section 1.5.3]",
+        ),
+        (v3, b"\x30\x02\0\0", "name is empty [MQTT-4.7.3-1]"),
+        (
+            v3,
+            b"\x82\x05\0\x01\0\0\0",
+            "filter is empty [MQTT-4.7.3-1]",
+        ),
+        (
+            v5,
+            b"\x30\x06\0\0\x03\x23\0\x01",
+            "this connection [MQTT section 3.3.4]",
+        ),
+        (
+            v5,
+            b"\xe0\x07\0\x05\x11\0\0\0\x09",
+            "was zero [MQTT section 3.14.2.2.2]",
+        ),
+    ];
+    for (version, packet, expected) in mistakes {
+        let mut broker = Broker::new();
+        let client = broker.client(version, "c");
+        broker.send_bytes(client, packet);
+        assert!(broker.is_closed(client), "{expected}");
+        let found = crate::real_clients::diagnostics(&mut broker, "c");
+        let named = found[0].violation.as_deref().unwrap_or_default();
+        assert!(found.len() == 1 && named.ends_with(expected), "{found:?}");
+    }
+}
+
+#[test]
 fn a_connection_without_connect_is_closed_in_time() {
     let mut broker = Broker::new();
     let client = broker.open(0);

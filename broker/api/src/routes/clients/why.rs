@@ -92,8 +92,9 @@ impl PartialSchema for TroubleCause {
 impl From<Diagnostic> for DiagnosticView {
     fn from(diagnostic: Diagnostic) -> Self {
         let about = diagnostic.about.unwrap_or_else(|| diagnostic.cause.about());
-        let message = match diagnostic.reason {
-            Some(reason) => format!("{about}: {reason:?}"),
+        let reason = diagnostic.reason.map(|it| format!("{it:?}"));
+        let message = match diagnostic.violation.or(reason) {
+            Some(detail) => format!("{about}: {detail}"),
             None => about.to_owned(),
         };
         let message = match diagnostic.limit {

@@ -10,7 +10,7 @@ use crate::engine::Engine;
 use crate::engine::cluster::{SessionEvent, TransportEvent};
 use crate::engine::publish::Shedding;
 use crate::engine::receive::Step;
-use crate::interface::{Cause, Output, Outputs};
+use crate::interface::{Cause, Output, Outputs, Violation};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::metrics::Discard;
 
@@ -46,8 +46,8 @@ impl Engine {
             return Step::Gone;
         };
         let requested_s = disconnect.properties.session_expiry_interval_s;
-        if let Err(reason) = session.expiry.disconnect(requested_s, cap_s) {
-            self.disconnect(key, reason, now, out);
+        if session.expiry.disconnect(requested_s, cap_s).is_err() {
+            self.disconnect_violator(key, Violation::RaisedExpiry, now, out);
             return Step::Last;
         }
         if disconnect.reason == ReasonCode::Success {
@@ -90,6 +90,22 @@ impl Engine {
     ) -> Step {
         self.clients.set_limit(key, limit);
         self.disconnect_because(key, reason, None, now, out)
+    }
+
+    /// Disconnects a client that has broken a rule of MQTT, and names the mistake to it and in `skein why`.
+    #[cold]
+    pub(crate) fn disconnect_violator(
+        &mut self,
+        key: ConnectionKey,
+        violation: Violation,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> Step {
+        if let Some(connection) = self.clients.connections.get_mut(key) {
+            connection.pending_mut().violation = Some(violation);
+        }
+        let (reason, why) = (violation.reason_code(), violation.mistake());
+        self.disconnect_because(key, reason, Some(&why), now, out)
     }
 
     /// Names the transport's limit for which the driver is about to close a connection.
@@ -363,7 +379,8 @@ const fn event_reason(reason: ReasonCode) -> &'static str {
         ReasonCode::SessionTakenOver => "takenover",
         ReasonCode::AdministrativeAction => "kicked",
         ReasonCode::PacketTooLarge => "frame_too_large",
-        ReasonCode::NotAuthorized => "not_authorized",
+        ReasonCode::NotAuthorized | ReasonCode::Banned => "not_authorized",
+        ReasonCode::MaximumConnectTime => "credentials_expired",
         ReasonCode::ServerShuttingDown => "server_shutting_down",
         ReasonCode::QuotaExceeded => "quota_exceeded",
         ReasonCode::UseAnotherServer | ReasonCode::ServerMoved => "evacuated",

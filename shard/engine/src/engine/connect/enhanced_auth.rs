@@ -12,7 +12,7 @@ use crate::clients::{Clients, EnhancedAuth, Wait};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
 use crate::interface::{
-    AuthenticationStep, ControlOutput, Credentials, DeniedAction, DenyReason, Outputs,
+    AuthenticationStep, ControlOutput, Credentials, DeniedAction, DenyReason, Outputs, Violation,
 };
 use crate::key::ConnectionKey;
 
@@ -213,7 +213,7 @@ impl Engine {
             step.is_some_and(|step| Some(&*step.method) == method)
         }) else {
             self.clients.counters.packets_auth_received += 1;
-            self.disconnect(key, ReasonCode::ProtocolError, now, out);
+            self.disconnect_violator(key, Violation::OtherAuthenticationMethod, now, out);
             return Step::Last;
         };
         let connection = self.clients.connections.get_mut(key);
@@ -254,7 +254,7 @@ impl Engine {
         let is_first = auth.reason == ReasonCode::ReAuthenticate;
         if !is_first && auth_state.is_none() {
             self.clients.counters.packets_auth_received += 1;
-            self.disconnect(key, ReasonCode::ProtocolError, now, out);
+            self.disconnect_violator(key, Violation::UnexpectedAuth, now, out);
             return Step::Last;
         }
         pending.waiting = Some(Wait::Authenticated);

@@ -7,7 +7,7 @@ use wire_mqtt::{Ack, AckKind, PacketId, ReasonCode};
 use crate::engine::Engine;
 use crate::engine::cluster::TransportEvent;
 use crate::engine::receive::Step;
-use crate::interface::Outputs;
+use crate::interface::{Outputs, Violation};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
 
@@ -135,8 +135,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Step {
-        let why = "acknowledgement of the wrong type for the message in flight";
-        self.disconnect_because(key, ReasonCode::ProtocolError, Some(why), now, out)
+        self.disconnect_violator(key, Violation::WrongAcknowledgement, now, out)
     }
 
     pub(crate) fn handle_pubrel(
@@ -156,7 +155,7 @@ impl Engine {
                 .clients
                 .is_exchange_unsynced(session_key, ack.packet_id)
         {
-            return self.disconnect(key, ReasonCode::ProtocolError, now, out);
+            return self.disconnect_violator(key, Violation::EarlyPubrel, now, out);
         }
         let mut waits = Watermarks::NONE;
         if self.clients.close_exchange(session_key, ack.packet_id) {

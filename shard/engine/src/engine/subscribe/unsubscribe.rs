@@ -11,7 +11,7 @@ use crate::clients::Clients;
 use crate::engine::Engine;
 use crate::engine::events::{is_system, text_as_indexed};
 use crate::engine::receive::Step;
-use crate::interface::{Interested, Outputs};
+use crate::interface::{Interested, Outputs, Violation};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::settings::RewriteAction;
 
@@ -29,7 +29,7 @@ impl Engine {
         self.broadcast_handler().catch_up(session, out);
         // [v311 4.7.3-1], [v311 4.8.0-1]; 5.0 has a reason code for it.
         if unsubscribe.filters.iter().any(str::is_empty) && !self.is_v5(key) {
-            return self.disconnect(key, ReasonCode::ProtocolError, now, out);
+            return self.disconnect_violator(key, Violation::EmptyFilter, now, out);
         }
         self.clients.counters.packets_unsubscribe_received += 1;
         if self.clients.rules.hooks.signals {
