@@ -109,6 +109,14 @@ impl Interest {
         self.shard
     }
 
+    /// This shard's part of the node's distinct filters. `None` if the table is not in use.
+    #[must_use]
+    pub fn filter_count(&self) -> Option<usize> {
+        let count = |it: &Slice| it.exact.len() + it.wildcards.len() + it.shared.len();
+        let everywhere = usize::from(self.shard.index() == 0) * count(&self.everywhere);
+        (!self.versions.is_alone()).then(|| count(&self.owned) + everywhere)
+    }
+
     pub(crate) fn versions(&self) -> &RouteVersions {
         &self.versions
     }

@@ -53,6 +53,10 @@ impl Table {
         }
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.segments.iter().map(|it| it.used as usize).sum()
+    }
+
     /// Calls `take` with each value of `hash`.
     #[inline]
     pub(crate) fn each(&self, hash: u32, mut take: impl FnMut(u32)) {

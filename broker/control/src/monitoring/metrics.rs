@@ -20,6 +20,7 @@ use crate::shards::{LoopMetrics, Snapshot};
 
 pub use access::of_providers;
 pub use cluster::of_cluster;
+pub use emqx::{dotted_counters, dotted_gauges};
 use family::Families;
 pub use family::{Distribution, Family, Kind, Sample, SampleValue};
 pub use protobuf::{PROTOBUF_TYPE, protobuf, wants_protobuf};

@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use jiff::Timestamp;
 use wire_message::{Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 
-use super::metrics::emqx;
+use super::metrics::{dotted_counters, dotted_gauges};
 use super::status::duration;
 use crate::shards::Snapshot;
 
@@ -82,18 +82,6 @@ pub(crate) fn emqx_heartbeat(snapshot: &Snapshot) -> Vec<SysMessage> {
     ]
 }
 
-/// Like [`metrics`], with the further names that EMQX has for some statistics.
-pub(crate) fn emqx_metrics(snapshot: &Snapshot) -> Vec<SysMessage> {
-    let (mut messages, node) = (metrics(snapshot), &snapshot.node.name);
-    for (name, _, value) in snapshot.gauges().iter().chain(snapshot.peaks.highest()) {
-        messages.extend(emqx::names(name).skip(1).map(|alias| {
-            let topic = format!("$SYS/brokers/{node}/stats/{}", alias.replace('.', "/"));
-            SysMessage::new(topic, value.to_string())
-        }));
-    }
-    messages
-}
-
 /// Nodes, version, description, statistics and metrics: every `sys_msg_interval`.
 #[must_use]
 pub fn metrics(snapshot: &Snapshot) -> Vec<SysMessage> {
@@ -105,15 +93,14 @@ pub fn metrics(snapshot: &Snapshot) -> Vec<SysMessage> {
         SysMessage::retained(topic("version"), node.version),
         SysMessage::retained(topic("sysdescr"), "Skein, an MQTT broker"),
     ];
-    let gauges = snapshot.gauges();
-    let gauges = gauges.iter().chain(snapshot.peaks.highest());
-    messages.extend(gauges.map(|(name, _, value)| {
-        SysMessage::new(topic(&format!("stats/{}", path(name))), value.to_string())
-    }));
-    let counters = snapshot.counters();
-    messages.extend(counters.iter().map(|(name, _, value)| {
-        SysMessage::new(topic(&format!("metrics/{}", path(name))), value.to_string())
-    }));
+    for (level, metrics) in [
+        ("stats", dotted_gauges(snapshot)),
+        ("metrics", dotted_counters(snapshot)),
+    ] {
+        messages.extend(metrics.into_iter().map(|(name, _, value)| {
+            SysMessage::new(topic(&format!("{level}/{}", path(name))), value.to_string())
+        }));
+    }
     messages
 }
 

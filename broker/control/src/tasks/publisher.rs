@@ -20,7 +20,7 @@ pub(crate) fn start(shared: &Arc<Shared>, heartbeat: Option<Duration>, metrics: 
             heartbeat,
             [sys_topics::heartbeat, sys_topics::emqx_heartbeat],
         ),
-        (metrics, [sys_topics::metrics, sys_topics::emqx_metrics]),
+        (metrics, [sys_topics::metrics; 2]),
     ];
     let mut tasks = locked(&shared.sys_publishers);
     for task in tasks.drain(..) {

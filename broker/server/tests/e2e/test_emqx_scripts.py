@@ -159,6 +159,22 @@ def test_nodes_listeners_and_settings_have_emqx_routes(broker):
     assert api(broker, "GET", "/mqtt/retainer")[1]["max_retained_messages"] == 9
 
 
+@pytest.mark.config({"prometheus.emqx_names": True})
+def test_emqx_names_have_emqx_meanings(broker):
+    for number in range(4):
+        client = broker.client(f"away-{number}", expiry=600)
+        client.subscribe("a", "b/#", "+/c", "$share/g/d")
+        client.disconnect()
+    broker.client("online")
+    gauges = {"connections.count": 5, "live_connections.count": 1, "subscribers.count": 12, "topics.count": 4, "routes.count": 4}
+    counters = {"client.connect": 5, "client.subscribe": 4}
+    with socket.create_connection((HOST, broker.port)):
+        until(lambda: api(broker, "GET", "/stats")[1][0]["sockets.count"] == 2, "the silent socket is counted")
+        [stats], [metrics], prometheus = api(broker, "GET", "/stats")[1], api(broker, "GET", "/metrics")[1], broker.metrics()
+    for name, value in (gauges | counters).items():
+        assert (stats | metrics)[name] == prometheus["emqx_" + name.replace(".", "_")] == value, name
+
+
 def test_prometheus_gets_emqx_names_without_a_key_when_asked_for(broker):
     broker.client("c").publish("a", qos=1)
     assert not any(name.startswith("emqx_") for name in broker.metrics())

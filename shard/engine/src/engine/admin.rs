@@ -203,6 +203,7 @@ impl Engine {
     /// The current values of this shard's gauges.
     #[must_use]
     pub fn gauges(&self) -> Gauges {
+        let filters = self.router.interest().filter_count();
         Gauges {
             connections: self.accepted_connections(),
             live_connections: self.clients.live(),
@@ -210,7 +211,8 @@ impl Engine {
             sessions: self.clients.sessions.len() as u64,
             subscriptions: self.router.counts().all,
             subscriptions_shared: self.router.counts().shared,
-            topics: self.router.index().filters() as u64,
+            subscribers: self.router.counts().all - self.router.counts().shared,
+            topics: filters.unwrap_or_else(|| self.router.index().filters()) as u64,
             retained: self.retained.messages.len() as u64,
             delayed: self.delayed.len() as u64,
             routes_cached: self.router.routes().len() as u64,

@@ -37,7 +37,9 @@ gauges! {
     subscriptions = "subscriptions.count", "Subscriptions, shared ones included";
     /// Shared subscriptions.
     subscriptions_shared = "subscriptions.shared.count", "Shared subscriptions";
-    /// Distinct filters with a session here.
+    /// The other subscriptions.
+    subscribers = "subscribers.count", "Subscriptions that are not shared";
+    /// Distinct filters, each counted on one shard.
     topics = "topics.count", "Distinct subscribed topic filters";
     /// Retained messages held here.
     retained = "retained.count", "Retained messages";
@@ -69,6 +71,7 @@ impl Gauges {
             ("sessions.max", self.sessions),
             ("subscriptions.max", self.subscriptions),
             ("subscriptions.shared.max", self.subscriptions_shared),
+            ("subscribers.max", self.subscribers),
             ("topics.max", self.topics),
             ("retained.max", self.retained),
             ("delayed.max", self.delayed),
@@ -86,6 +89,7 @@ impl Gauges {
             (&mut self.sessions, other.sessions),
             (&mut self.subscriptions, other.subscriptions),
             (&mut self.subscriptions_shared, other.subscriptions_shared),
+            (&mut self.subscribers, other.subscribers),
             (&mut self.topics, other.topics),
             (&mut self.retained, other.retained),
             (&mut self.delayed, other.delayed),

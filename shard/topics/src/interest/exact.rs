@@ -54,6 +54,10 @@ impl ExactInterest {
         });
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.table.len()
+    }
+
     /// Whether any shard wants the filter.
     pub(super) fn has(&self, hash: u64) -> bool {
         let bucket = Bucket::of(hash);

@@ -50,13 +50,14 @@ pub(crate) struct NodeMetrics {
 async fn collect(
     broker: &BrokerHandle,
     query: &MetricsQuery,
-    read: fn(&broker_control::Snapshot) -> BTreeMap<&'static str, u64>,
+    read: impl Fn(&broker_control::Snapshot) -> Vec<(&'static str, &'static str, u64)>,
 ) -> Result<Json<Metrics>, Problem> {
     let snapshot = broker.snapshot().await;
     if snapshot.shards.iter().any(Option::is_none) {
         return Err(Problem::shard_timeout());
     }
-    let values = read(&snapshot);
+    let values = read(&snapshot).into_iter();
+    let values = values.map(|(name, _, it)| (name, it)).collect();
     Ok(Json(if query.aggregate {
         Metrics::Sum(values)
     } else {
@@ -74,11 +75,7 @@ pub(crate) async fn metrics(
     broker: BrokerHandle,
     Parameters(query): Parameters<MetricsQuery>,
 ) -> Result<Json<Metrics>, Problem> {
-    let read = collect(&broker, &query, |snapshot| {
-        let counters = snapshot.counters();
-        counters.iter().map(|(name, _, it)| (name, it)).collect()
-    });
-    read.await
+    collect(&broker, &query, exposition::dotted_counters).await
 }
 
 declare!(stats: access = Viewer, scope = Monitoring, cluster = Gather(Metrics));
@@ -88,12 +85,7 @@ pub(crate) async fn stats(
     broker: BrokerHandle,
     Parameters(query): Parameters<MetricsQuery>,
 ) -> Result<Json<Metrics>, Problem> {
-    let read = collect(&broker, &query, |snapshot| {
-        let gauges = snapshot.gauges();
-        let gauges = gauges.iter().chain(snapshot.peaks.highest());
-        gauges.map(|(name, _, it)| (name, it)).collect()
-    });
-    read.await
+    collect(&broker, &query, exposition::dotted_gauges).await
 }
 
 declare!(prometheus: access = Scraper, scope = Monitoring, cluster = Local);

@@ -12,22 +12,56 @@ use crate::monitoring::alarms::Expiry;
 use crate::process;
 use crate::shards::Snapshot;
 
-/// Skein's counters and gauges for which EMQX has a further name.
-const ALIASES: [(&str, &str); 8] = [
-    ("authentication.success.anonymous", "client.auth.anonymous"),
-    ("connections.count", "channels.count"),
-    ("connections.max", "channels.max"),
-    ("packets.connect.received", "packets.connect"),
-    ("subscriptions.count", "suboptions.count"),
-    ("subscriptions.count", "subscribers.count"),
-    ("subscriptions.max", "suboptions.max"),
-    ("subscriptions.max", "subscribers.max"),
+/// The engine's counters and gauges whose names have another meaning in EMQX, and the names that they get here.
+const RENAMED: [(&str, &str); 7] = [
+    ("client.connect", "sockets.accepted"),
+    ("client.subscribe", "subscriptions.added"),
+    ("client.unsubscribe", "subscriptions.removed"),
+    ("connections.count", "sockets.count"),
+    ("connections.max", "sockets.max"),
+    ("messages.forward", "messages.shards.forward"),
+    ("routes.count", "route_cache.count"),
 ];
 
-/// The dotted name of a counter or gauge, and its other names in EMQX.
-pub(crate) fn names(dotted: &str) -> impl Iterator<Item = &str> {
-    let aliases = ALIASES.iter().filter(move |(own, _)| *own == dotted);
-    core::iter::once(dotted).chain(aliases.map(|(_, alias)| *alias))
+/// Those that mean what EMQX means by a further name.
+const ALIASES: [(&str, &str); 12] = [
+    ("authentication.success.anonymous", "client.auth.anonymous"),
+    ("packets.connect.received", "client.connect"),
+    ("packets.connect.received", "packets.connect"),
+    ("packets.subscribe.received", "client.subscribe"),
+    ("packets.unsubscribe.received", "client.unsubscribe"),
+    ("sessions.count", "channels.count"),
+    ("sessions.count", "connections.count"),
+    ("sessions.max", "channels.max"),
+    ("sessions.max", "connections.max"),
+    ("subscriptions.count", "suboptions.count"),
+    ("subscriptions.max", "suboptions.max"),
+    ("topics.count", "routes.count"),
+];
+
+/// The dotted name, the description and the value of a counter or gauge.
+type Metric = (&'static str, &'static str, u64);
+
+/// A metric under each of its names.
+fn named((own, help, value): Metric) -> impl Iterator<Item = Metric> {
+    let renamed = RENAMED.iter().find(|it| it.0 == own);
+    let aliases = ALIASES.iter().filter(move |it| it.0 == own).map(|it| it.1);
+    let names = core::iter::once(renamed.map_or(own, |it| it.1)).chain(aliases);
+    names.map(move |name| (name, help, value))
+}
+
+/// The counters of the API, `$SYS` and `emqx_*`. A name that EMQX has too has EMQX's meaning.
+#[must_use]
+pub fn dotted_counters(snapshot: &Snapshot) -> Vec<Metric> {
+    snapshot.counters().iter().flat_map(named).collect()
+}
+
+/// The same for the gauges and their peaks.
+#[must_use]
+pub fn dotted_gauges(snapshot: &Snapshot) -> Vec<Metric> {
+    let gauges = snapshot.gauges();
+    let gauges = gauges.iter().chain(snapshot.peaks.highest());
+    gauges.flat_map(named).collect()
 }
 
 /// When the first certificate of each listener expires.
@@ -52,11 +86,11 @@ pub(crate) fn of_certificates(mut expiries: Vec<Expiry>) -> Vec<Family> {
 pub(crate) fn of_node(snapshot: &Snapshot, cluster: Option<&ClusterView>) -> Vec<Family> {
     let mut all = Families::default();
     let name = |dotted: &str| format!("emqx_{}", dotted.replace('.', "_"));
-    for (dotted, help, value) in snapshot.counters().iter() {
-        names(dotted).for_each(|it| all.single(&name(it), Kind::Counter, help, value));
+    for (dotted, help, value) in dotted_counters(snapshot) {
+        all.single(&name(dotted), Kind::Counter, help, value);
     }
-    for (dotted, help, value) in snapshot.gauges().iter().chain(snapshot.peaks.highest()) {
-        names(dotted).for_each(|it| all.single(&name(it), Kind::Gauge, help, value));
+    for (dotted, help, value) in dotted_gauges(snapshot) {
+        all.single(&name(dotted), Kind::Gauge, help, value);
     }
     let members = cluster.iter().flat_map(|cluster| &cluster.members);
     let count = |state| members.clone().filter(|it| it.state == state).count() as u64;
