@@ -3,6 +3,7 @@
 mod accounts;
 pub(crate) mod keys;
 mod live;
+mod namespace;
 mod rate_limit;
 mod scopes;
 mod tokens;
@@ -16,6 +17,7 @@ pub(crate) use self::keys::{
 };
 pub use self::keys::{KeyError, KeyLine, KeyRing, Keys, Role};
 pub use self::live::LiveConfig;
+pub(crate) use self::namespace::Namespace;
 pub(crate) use self::rate_limit::RateLimiter;
 pub(crate) use self::scopes::RequiredScope;
 pub use self::scopes::{Scope, Scopes};

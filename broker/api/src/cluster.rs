@@ -26,8 +26,8 @@ use utoipa::PartialSchema;
 use utoipa::openapi::Required;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 
-pub(crate) use self::call::caller;
-use self::call::{Call, Query, RESPONSE_BYTES_MAX, Target};
+use self::call::{Call, RESPONSE_BYTES_MAX, Target};
+pub(crate) use self::call::{Query, caller};
 pub(crate) use self::claims::Claims;
 pub(crate) use self::merge::Merge;
 pub(crate) use self::routing::FanOut;

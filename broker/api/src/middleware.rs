@@ -1,6 +1,7 @@
 //! Authentication, authorization, rate limiting and auditing of API requests.
 
 mod revocation;
+mod tenancy;
 
 use core::convert::Infallible;
 use core::net::{IpAddr, SocketAddr};
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 use tracing::info;
 
 pub(crate) use self::revocation::enforce_revocation;
+pub(crate) use self::tenancy::{describe_tenant, select_tenant};
 use crate::audit::{Audit, AuditEntry};
 use crate::auth::{
     Caller, GENERATED_SECRET_LENGTH, KeyRing, LiveConfig, Lockout, RateLimiter, Tokens, WatchSlots,
@@ -201,6 +203,7 @@ pub(crate) async fn authenticate_request(
         // Treat invalid credentials as none, or a probe with an expired key would take the broker out of service.
         let caller = cluster::caller(&request).filter(|it| auth.reauthorize(it).is_ok());
         let caller = caller.or_else(|| auth.authenticate(request.headers(), address).ok());
+        let caller = caller.filter(|it| it.tenant.is_none());
         if let Some(caller) = caller.filter(|it| declared.access.allows(it.role, request.method()))
         {
             request.extensions_mut().insert(Authenticated);
@@ -261,7 +264,7 @@ fn is_in_networks(address: Option<IpAddr>, networks: &[IpNet]) -> bool {
     address.is_some_and(|address| networks.iter().any(|net| net.contains(&address)))
 }
 
-/// Runs the handler if the caller's role and scopes allow the operation.
+/// Runs the handler if the caller's tenant, role and scopes allow the operation.
 async fn run_authorized(
     caller: &Caller,
     declared: Declaration,
@@ -269,7 +272,9 @@ async fn run_authorized(
     next: Next,
 ) -> Response {
     let role = caller.role;
-    let denial = if declared.access.allows(role, request.method()) {
+    let denial = if caller.tenant.is_some() && !declared.admits_tenants {
+        Some("a tenant's key may not do this".to_owned())
+    } else if declared.access.allows(role, request.method()) {
         caller.scopes.refusal(declared.scope)
     } else {
         let role = role.name();

@@ -54,6 +54,8 @@ pub(crate) struct Declaration {
     /// The fan-out of HEAD, where it differs from what [`Declarations::of`] derives.
     pub(crate) head: Option<FanOut>,
     pub(crate) audited: AuditedRequests,
+    /// Whether a tenant's key may call it. The handler must then keep to the request's [`Namespace`](crate::auth::Namespace).
+    pub(crate) admits_tenants: bool,
     /// Whether it changes the built-in users, ACL rules or bans, which puts a pending restore on hold.
     pub(crate) changes_database: bool,
     /// Whether it opens a WebSocket, so that the token may come as a subprotocol.
@@ -76,6 +78,7 @@ impl Declaration {
             cluster,
             head: None,
             audited: AuditedRequests::UnlessSafe,
+            admits_tenants: false,
             changes_database: false,
             is_websocket: false,
             ends_on_revocation: false,

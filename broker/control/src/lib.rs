@@ -55,7 +55,7 @@ pub use cluster::{
     PartitionsView, RefusedNode, TlsFailure, Unready, find_older_node, read_seeds,
     set_aside_damaged_tables,
 };
-pub use cluster_link::NodeId;
+pub use cluster_link::{FeatureLevel, NodeId};
 pub use control::{Control, ControlSettings, StartError};
 pub use files::write_private;
 pub use http::{CorsPolicy, HttpConnection};

@@ -34,7 +34,7 @@ pub use admission::{
     ConnectionLimiter, DeliveryRates, FlappingSettings, OverloadSettings, QueuePool, Refused,
     Tenant, TenantPermit, TenantQuota, TenantSettings,
 };
-pub use clients::Placeholders;
+pub use clients::{Placeholders, split_prefix};
 #[cfg(any(test, feature = "fuzzing"))]
 pub use engine::fuzz;
 pub use engine::{

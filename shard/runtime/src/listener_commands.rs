@@ -38,8 +38,8 @@ pub(crate) struct LocalConnection {
     pub(crate) peer: SocketAddr,
     /// The user name, if the client is authenticated already.
     pub(crate) username: Option<Box<str>>,
-    /// Whether the client bypasses the ACL.
-    pub(crate) is_superuser: bool,
+    /// If the client bypasses the ACL: the mount point that replaces the listener's.
+    pub(crate) superuser_mountpoint: Option<Box<str>>,
 }
 
 /// The complete settings of one listener.

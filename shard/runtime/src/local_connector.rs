@@ -20,7 +20,7 @@ pub struct LocalConnector {
 
 impl LocalConnector {
     /// Opens a non-blocking connection for a client at `peer`. A `username` counts as authenticated, like one from a
-    /// certificate. A superuser bypasses the ACL.
+    /// certificate. With `superuser_mountpoint`, the client bypasses the ACL, and has that mount point instead of the listener's.
     ///
     /// # Errors
     ///
@@ -29,7 +29,7 @@ impl LocalConnector {
         &self,
         peer: SocketAddr,
         username: Option<&str>,
-        is_superuser: bool,
+        superuser_mountpoint: Option<&str>,
     ) -> io::Result<UnixStream> {
         // This leaves room in the queue for a change of listeners.
         if !self.shard.is_done() {
@@ -43,7 +43,7 @@ impl LocalConnector {
                 socket: server.into(),
                 peer,
                 username: username.map(Box::from),
-                is_superuser,
+                superuser_mountpoint: superuser_mountpoint.map(Box::from),
             }),
             ..ListenerCommand::default()
         };

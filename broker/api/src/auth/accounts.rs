@@ -170,6 +170,9 @@ pub(crate) struct StoredKey {
     pub(crate) enable: bool,
     pub(crate) role: String,
     pub(crate) scopes: Vec<String>,
+    /// Omitted for an operator's key. A release without tenant keys refuses a document that has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) tenant: Option<String>,
     pub(crate) expired_at: String,
     pub(crate) desc: String,
     pub(crate) created_at: String,
@@ -182,6 +185,7 @@ impl Default for StoredKey {
             enable: true,
             role: Role::default().name().to_owned(),
             scopes: Vec::new(),
+            tenant: None,
             expired_at: NEVER.to_owned(),
             desc: String::new(),
             created_at: String::new(),
@@ -204,11 +208,14 @@ impl StoredKey {
         })?;
         let until = Some(&*self.expired_at).filter(|until| *until != NEVER);
         let line = KeyLine::hashed(name, &self.secret_hash, (role, scopes), until);
+        let line = line.and_then(|line| line.with_tenant(self.tenant.as_deref()));
         line.map_err(|cause| {
             if cause == KeyError::Expiry {
                 format!("`expired_at` is neither a time such as 2027-01-31T12:00:00Z nor `{NEVER}`")
             } else if cause == KeyError::Secret {
                 format!("`secret_hash` must be `{HASH_PREFIX}` and 64 hexadecimal digits")
+            } else if cause == KeyError::Tenant {
+                format!("`tenant`: {cause}")
             } else {
                 format!("`scopes`: {cause}")
             }

@@ -1,4 +1,4 @@
-//! API keys and the key file, which has one `name:secret[:role[:scopes][:until]]` per line.
+//! API keys and the key file, which has one `name:secret[:role[@tenant][:scopes][:until]]` per line.
 //!
 //! Only hashes are kept in memory. One round of SHA-256 is enough for random secrets such as those of [`KeyLine::new`], and cheap
 //! enough for every request.
@@ -26,6 +26,9 @@ pub(crate) const HASH_PREFIX: &str = "sha256$";
 
 /// Length of the secrets that [`KeyLine::new`] generates.
 pub(crate) const GENERATED_SECRET_LENGTH: usize = 43;
+
+/// Maximum length of a tenant's name, so that a device's ID has room beside it. A longer one is refused.
+const TENANT_BYTES_MAX: usize = 64;
 
 /// The role of an API key or user.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -94,6 +97,9 @@ pub enum KeyError {
     /// The expiry is not a valid time.
     #[error("the last field is not a time such as 2027-01-31T12:00:00Z")]
     Expiry,
+    /// The tenant's name is invalid.
+    #[error("a tenant's name has 1 to 64 bytes, without spaces, `/`, `+`, `#`, `:` or `$`")]
+    Tenant,
 }
 
 /// The secret hash and permissions of a key. It has no `Debug`, so the hash can't be logged.
@@ -102,6 +108,7 @@ struct Key {
     hash: [u8; 32],
     role: Role,
     scopes: Scopes,
+    tenant: Option<Box<str>>,
     /// When the key expires; `None` for never.
     expires_at: Option<UnixMillis>,
 }
@@ -142,6 +149,7 @@ impl KeyLine {
             hash: hash(secret.as_bytes()),
             role,
             scopes: check_scopes(role, scopes)?,
+            tenant: None,
             expires_at: expires_at.map(deadline).transpose()?,
         };
         let name = name.into();
@@ -162,11 +170,31 @@ impl KeyLine {
                 .ok_or(KeyError::Secret)?,
             role,
             scopes: check_scopes(role, scopes)?,
+            tenant: None,
             expires_at: expires_at.map(parse_expiry).transpose()?,
         };
         let name = name.into();
         Ok(Self { name, key })
     }
+
+    /// Confines the key to a tenant, if one is given.
+    ///
+    /// # Errors
+    ///
+    /// [`KeyError::Tenant`].
+    pub fn with_tenant(mut self, tenant: Option<&str>) -> Result<Self, KeyError> {
+        if tenant.is_some_and(|name| !is_tenant_name(name)) {
+            return Err(KeyError::Tenant);
+        }
+        self.key.tenant = tenant.map(Box::from);
+        Ok(self)
+    }
+}
+
+/// Whether a name is one topic level, ends a prefix of client IDs, and has no placeholder.
+pub(super) fn is_tenant_name(name: &str) -> bool {
+    let is_invalid = |it: char| "/+#:$".contains(it) || it.is_control() || it.is_whitespace();
+    (1..=TENANT_BYTES_MAX).contains(&name.len()) && !name.contains(is_invalid)
 }
 
 impl FromStr for KeyLine {
@@ -184,6 +212,11 @@ impl FromStr for KeyLine {
             None => hash(secret.as_bytes()),
         };
         let role = fields.next().filter(|role| !role.is_empty());
+        // A release without tenant keys refuses such a role.
+        let (role, tenant) = match role.and_then(|role| role.split_once('@')) {
+            Some((role, tenant)) => (Some(role), Some(tenant)),
+            None => (role, None),
+        };
         let role = role.map_or(Ok(Role::default()), str::parse)?;
         let (scopes, expires_at) = match fields.next() {
             None => (None, None),
@@ -197,15 +230,17 @@ impl FromStr for KeyLine {
             },
         };
         let scopes = scopes.map(str::parse::<Scopes>).transpose()?;
-        Ok(Self {
+        let line = Self {
             name: name.into(),
             key: Key {
                 hash,
                 role,
                 scopes: check_scopes(role, scopes.unwrap_or_default())?,
+                tenant: None,
                 expires_at: expires_at.map(parse_expiry).transpose()?,
             },
-        })
+        };
+        line.with_tenant(tenant)
     }
 }
 
@@ -246,6 +281,9 @@ impl fmt::Display for KeyLine {
             hex::encode(self.key.hash)
         )?;
         write!(f, ":{}", self.key.role.name())?;
+        if let Some(tenant) = &self.key.tenant {
+            write!(f, "@{tenant}")?;
+        }
         if !self.key.scopes.is_unrestricted() {
             write!(f, ":{}", self.key.scopes)?;
         }
@@ -317,6 +355,7 @@ impl Keys {
             name: name.clone(),
             role: key.role,
             scopes: key.scopes,
+            tenant: key.tenant.clone(),
             is_user: false,
             is_replicated: false,
             hash,
@@ -331,6 +370,7 @@ impl Keys {
         is_valid.then(|| Caller {
             role: key.role,
             scopes: key.scopes,
+            tenant: key.tenant.clone(),
             ..before.clone()
         })
     }

@@ -1,9 +1,11 @@
-//! Limits on the concurrent `/watch` streams of viewers, which reserve capacity for administrators.
+//! Limits on the concurrent streams and waiting requests of viewers and tenants, which reserve capacity for others.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use broker_control::locked;
+
+use super::keys::Caller;
 
 /// Maximum number of streams per viewer. More are rejected.
 const SLOTS_PER_KEY_MAX: usize = 4;
@@ -25,9 +27,21 @@ pub(crate) struct WatchSlot {
 impl WatchSlots {
     /// Acquires a slot; `None` if either limit is reached.
     pub(crate) fn take(&self, key: &str) -> Option<WatchSlot> {
+        self.take_within(key, SLOTS_PER_KEY_MAX, SLOTS_MAX)
+    }
+
+    /// Acquires one of `all_max` slots, of which the keys of one tenant get a quarter.
+    pub(crate) fn take_share(&self, caller: &Caller, all_max: usize) -> Option<WatchSlot> {
+        match &caller.tenant {
+            Some(tenant) => self.take_within(tenant, all_max / 4, all_max),
+            None => self.take_within("", all_max, all_max),
+        }
+    }
+
+    fn take_within(&self, key: &str, own_max: usize, all_max: usize) -> Option<WatchSlot> {
         let mut taken = locked(&self.0);
         let own = taken.get(key).copied().unwrap_or(0);
-        if own >= SLOTS_PER_KEY_MAX || taken.values().sum::<usize>() >= SLOTS_MAX {
+        if own >= own_max || taken.values().sum::<usize>() >= all_max {
             return None;
         }
         taken.insert(key.into(), own + 1);

@@ -11,6 +11,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::{Json, extract};
 use broker_control::{BrokerHandle, FromNode, MemberState, NodeFailure, NodeId};
 use futures_util::future::join_all;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -34,12 +35,23 @@ const CALLER: &str = "skein-caller";
 /// The header with the hash of the caller's secret, if the receiving node can check its account.
 const CREDENTIAL: &str = "skein-credential";
 
+/// The content of [`CALLER`]: name, role, scopes, whether it is a user, and the tenant if it has one.
+///
+/// A node without tenant keys can't read five fields, and so refuses the request.
+#[derive(Deserialize)]
+struct CallerFields(
+    String,
+    String,
+    Vec<String>,
+    bool,
+    #[serde(default)] Option<Box<str>>,
+);
+
 /// The caller that another node has authenticated, if the request comes from one.
 pub(crate) fn caller(request: &Request) -> Option<Caller> {
     request.extensions().get::<FromNode>()?;
     let header = request.headers().get(CALLER)?.as_bytes();
-    let (name, role, scopes, is_user): (String, String, Vec<String>, bool) =
-        serde_json::from_slice(header).ok()?;
+    let CallerFields(name, role, scopes, is_user, tenant) = serde_json::from_slice(header).ok()?;
     let mut hash = Caller::PREAUTHENTICATED;
     if let Some(credential) = request.headers().get(CREDENTIAL) {
         hex::decode_to_slice(credential.as_bytes(), &mut hash).ok()?;
@@ -49,7 +61,7 @@ pub(crate) fn caller(request: &Request) -> Option<Caller> {
         .iter()
         .map(|scope| scope.parse().ok())
         .collect::<Option<_>>()?;
-    caller.is_user = is_user;
+    (caller.is_user, caller.tenant) = (is_user, tenant);
     Some(caller)
 }
 
@@ -61,7 +73,11 @@ pub(super) fn write_caller(caller: Option<&Caller>, headers: &mut HeaderMap) -> 
             .iter()
             .filter(|_| !caller.scopes.is_unrestricted());
         let scopes: Vec<_> = scopes.map(Scope::name).collect();
-        json!([caller.name, caller.role.name(), scopes, caller.is_user])
+        let (name, role) = (&caller.name, caller.role.name());
+        match &caller.tenant {
+            Some(tenant) => json!([name, role, scopes, caller.is_user, tenant]),
+            None => json!([name, role, scopes, caller.is_user]),
+        }
     });
     let fields = HeaderValue::try_from(escape_non_ascii(&json!(fields).to_string()));
     headers.insert(CALLER, fields.map_err(|error| error.to_string())?);
@@ -77,7 +93,7 @@ pub(super) fn write_caller(caller: Option<&Caller>, headers: &mut HeaderMap) -> 
 pub(crate) struct Query(Vec<String>);
 
 impl Query {
-    pub(super) fn of(uri: &Uri) -> Self {
+    pub(crate) fn of(uri: &Uri) -> Self {
         let pairs = uri.query().unwrap_or_default().split('&');
         Self(
             pairs
@@ -97,7 +113,7 @@ impl Query {
             .find_map(|(key, value)| (key == name).then_some(value))
     }
 
-    pub(super) fn take(&mut self, name: &str) -> Option<String> {
+    pub(crate) fn take(&mut self, name: &str) -> Option<String> {
         let value = self.get(name);
         self.0.retain(|pair| pair.split('=').next() != Some(name));
         value
@@ -109,7 +125,7 @@ impl Query {
         self
     }
 
-    pub(super) fn to_uri(&self, path: &str) -> Uri {
+    pub(crate) fn to_uri(&self, path: &str) -> Uri {
         let separator = if self.0.is_empty() { "" } else { "?" };
         format!("{path}{separator}{}", self.0.join("&"))
             .parse()

@@ -67,7 +67,9 @@ impl ApiAuth {
 
     /// Refuses a caller that was revoked, or whose rights have changed, since it was authenticated.
     pub(crate) fn reauthorize(&self, caller: &Caller) -> Result<(), Problem> {
-        let is_same = |now: Caller| (now.role, now.scopes) == (caller.role, caller.scopes);
+        let is_same = |now: Caller| {
+            (now.role, now.scopes, &now.tenant) == (caller.role, caller.scopes, &caller.tenant)
+        };
         if caller.is_preauthenticated() || self.revalidate(caller).is_some_and(is_same) {
             return Ok(());
         }

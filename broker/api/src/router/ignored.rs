@@ -14,6 +14,7 @@ use tracing::warn;
 use utoipa::openapi::Paths;
 
 use crate::auth::Caller;
+use crate::operation::Declaration;
 use crate::request::BASE;
 
 const HEADER: &str = "skein-ignored-parameters";
@@ -61,6 +62,10 @@ impl KnownParameters {
         let known = self.0.get(&operation)?;
         let Query(mut given) =
             Query::<BTreeMap<String, String>>::try_from_uri(request.uri()).ok()?;
+        let declaration = extensions.get::<Declaration>();
+        if declaration.is_some_and(|it| it.admits_tenants) {
+            given.remove("tenant");
+        }
         given.retain(|name, _| name != "node" && !known.contains(name));
         let names = given.into_keys().collect::<Vec<_>>().join(", ");
         let names: String = names.escape_default().take(NAMES_BYTES_MAX).collect();

@@ -19,7 +19,7 @@ const STYLE: &str = include_str!("reference.css");
 /// The prefix of a reference to a named schema.
 const SCHEMA_PREFIX: &str = "#/components/schemas/";
 
-/// Renders an `OpenAPI` document as HTML.
+/// Renders an `OpenAPI` document as HTML. The page is public, so it omits the version.
 pub(crate) fn page(document: &Value) -> String {
     let mut sections = BTreeMap::<&str, String>::new();
     for (path, methods) in fields(&document["paths"]) {
@@ -34,10 +34,9 @@ pub(crate) fn page(document: &Value) -> String {
     let mut page = format!(
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width\">\n<title>{title} API</title>\n\
-         <style>\n{STYLE}</style>\n</head>\n<body>\n<h1>{title} API</h1>\n<p>{} Version {}. All paths are below \
-         <code>{base}</code>; for programs there is <a href=\"{base}/openapi.json\">the same as OpenAPI</a>.</p>\n<nav>",
+         <style>\n{STYLE}</style>\n</head>\n<body>\n<h1>{title} API</h1>\n<p>{} All paths are below \
+         <code>{base}</code>; for programs there is <a href=\"{base}/openapi.json\">the same as OpenAPI</a>, which needs an API key.</p>\n<nav>",
         escaped(&document["info"]["description"]),
-        escaped(&document["info"]["version"]),
     );
     for tag in sections.keys().chain([&"Forms"]) {
         let anchor = tag.replace(' ', "-");

@@ -11,6 +11,7 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep};
 
 use super::node::listeners::setting;
+use crate::auth::Namespace;
 use crate::request::Problem;
 
 /// How long a shard may take to accept a connection, and the pause between attempts.
@@ -37,25 +38,60 @@ pub(super) fn connector(broker: &BrokerHandle) -> Result<LocalConnector, Problem
         .ok_or_else(|| Problem::unavailable("this node has no running MQTT listener"))
 }
 
+/// The longest start of a topic in `namespace` that a tenant's isolation and a listener's mount point hide from the devices.
+pub(super) fn device_mount<'t>(
+    broker: &BrokerHandle,
+    namespace: &Namespace,
+    topic: &'t str,
+) -> &'t str {
+    let (config, is_isolated) = (broker.config(), broker.is_set_to("tenants.isolate", "true"));
+    let tenant = (is_isolated && namespace.tenant().is_none())
+        .then(|| mount_length("tenants/${tenant}/", topic))
+        .flatten()
+        .unwrap_or(0);
+    let listeners = broker.node().listeners;
+    let lengths = listeners.iter().filter_map(|listener| {
+        let full = setting(&config, &listener.name, "mountpoint")?;
+        // Isolation takes the place of a mount point that names the tenant.
+        let rest = mount_length("tenants/${tenant}/", full)
+            .filter(|_| is_isolated && full.starts_with("tenants/${client_attrs."));
+        mount_length(&full[rest.unwrap_or(0)..], &topic[tenant..])
+    });
+    &topic[..tenant + lengths.max().unwrap_or(0)]
+}
+
+/// The length of the start of `topic` that a mount point can expand to. A placeholder stands for the rest of its level.
+fn mount_length(mountpoint: &str, topic: &str) -> Option<usize> {
+    let mut rest = topic;
+    for level in mountpoint.split_inclusive('/') {
+        rest = match level.split_once("${") {
+            Some((start, _)) => rest.strip_prefix(start)?.split_once('/')?.1,
+            None => rest.strip_prefix(level)?,
+        };
+    }
+    Some(topic.len() - rest.len())
+}
+
 /// Opens a connection for a client at `peer`. With a `username`, the client needs no credentials.
 pub(super) async fn connect(
     broker: &BrokerHandle,
     peer: SocketAddr,
     username: Option<&str>,
 ) -> Result<UnixStream, Problem> {
-    open(broker, peer, username, false).await
+    open(broker, peer, username, None).await
 }
 
-/// Opens a connection that bypasses the ACL.
+/// Opens a connection that bypasses the ACL, and has the topics of `namespace` whatever the listener's mount point is.
 pub(super) async fn connect_superuser(
     broker: &BrokerHandle,
     username: &str,
+    namespace: &Namespace,
 ) -> Result<UnixStream, Problem> {
     open(
         broker,
         (Ipv4Addr::LOCALHOST, 0).into(),
         Some(username),
-        true,
+        Some(namespace.mount()),
     )
     .await
 }
@@ -64,12 +100,12 @@ async fn open(
     broker: &BrokerHandle,
     peer: SocketAddr,
     username: Option<&str>,
-    is_superuser: bool,
+    superuser_mountpoint: Option<&str>,
 ) -> Result<UnixStream, Problem> {
     let (connector, deadline) = (connector(broker)?, Instant::now() + ACCEPT_TIMEOUT);
     loop {
         match connector
-            .connect(peer, username, is_superuser)
+            .connect(peer, username, superuser_mountpoint)
             .and_then(UnixStream::from_std)
         {
             Ok(stream) => return Ok(stream),
@@ -78,6 +114,28 @@ async fn open(
             }
             Err(_) if Instant::now() > deadline => return Err(Problem::shard_timeout()),
             Err(_) => sleep(RETRY_DELAY).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mount_point_is_found_at_the_start_of_a_topic() {
+        for (mountpoint, length) in [
+            ("", Some(0)),
+            ("sites/", Some(6)),
+            ("si", Some(2)),
+            ("sites/${username}/", Some(10)),
+            ("${a}/x-${b}/", Some(10)),
+            ("sites/y-${b}/", None),
+            ("${a}/${b}/${c}/", None),
+            ("other/", None),
+        ] {
+            let found = mount_length(mountpoint, "sites/x-1/commands");
+            assert_eq!(found, length, "{mountpoint}");
         }
     }
 }

@@ -33,7 +33,6 @@ async fn only_public_routes_respond_without_a_valid_key() {
         ("GET", "/api/v5/openapi.json"),
         ("GET", "/api/v5/nothing"),
         ("GET", "/api/v5"),
-        ("GET", "/api-docs"),
         ("GET", "/cluster"),
         ("GET", "/metrics"),
         ("GET", "/log/level"),
@@ -64,6 +63,7 @@ async fn only_public_routes_respond_without_a_valid_key() {
         }
     }
     assert_eq!(broker.request("", "GET", "/nothing", "").await.0, 404);
+    assert_eq!(broker.request("", "GET", "/api-docs", "").await.0, 200);
     for (path, known) in [("/status", "version"), ("/api/v5/status", "\"node\"")] {
         for (pair, is_shown) in [("", false), ("ada:two", false), ("vic:two", true)] {
             let (status, body) = broker.request(pair, "GET", path, "").await;

@@ -32,6 +32,7 @@ impl Reload {
     ) -> anyhow::Result<(Accounts, Loaded)> {
         let loaded = self.load_snapshot(changes.clone()).await?;
         changes::check_not_overridden(request, &loaded.values)?;
+        self.check_new_keys(request)?;
         Ok((Accounts::read(&loaded.config)?, loaded))
     }
 

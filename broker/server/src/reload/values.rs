@@ -85,7 +85,7 @@ impl Reload {
     }
 
     /// Refuses to replicate a key or a value that a node of the cluster may not know: that node could apply no later change.
-    fn check_new_keys(&self, request: &ConfigChange) -> anyhow::Result<()> {
+    pub(super) fn check_new_keys(&self, request: &ConfigChange) -> anyhow::Result<()> {
         let values = request.values.iter();
         let values =
             Effective::set_by(values.filter_map(|(key, it)| Some((&**key, it.as_deref()?))));
@@ -100,7 +100,11 @@ impl Reload {
         let has_auto_no_match = values
             .iter()
             .any(|it| it.path == "authorization.no_match" && it.text.contains("auto"));
+        let has_tenant_key = values
+            .iter()
+            .any(|it| it.path.starts_with("api.keys.") && it.text.contains(r#""tenant":"#));
         let new_values = [
+            has_tenant_key.then_some(("tenant", FeatureLevel::TENANT_KEYS)),
             has_auto_overflow.then_some(("overflow = auto", FeatureLevel::AUTO_OVERFLOW)),
             has_auto_no_match.then_some(("no_match = auto", FeatureLevel::AUTO_NO_MATCH)),
         ];

@@ -11,18 +11,12 @@ from test_browser import NAMES
 pytestmark = pytest.mark.skein
 
 
-def test_a_browser_shows_the_reference(broker, tmp_path):
+def test_a_browser_shows_the_reference_without_credentials(broker, tmp_path):
     program = next(filter(None, map(shutil.which, NAMES)), None)
     assert program, "a browser is missing: scripts/setup test installs the package chromium"
-    key = (broker.folder / "data" / "api.key").read_text().strip()
     command = [program, "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", f"--user-data-dir={tmp_path / 'profile'}", "--dump-dom"]
-
-    def page(who):
-        ran = subprocess.run([*command, f"http://{who}{HOST}:{broker.api_port}/api-docs"], capture_output=True, text=True, timeout=90)
-        assert ran.returncode == 0, ran.stderr
-        return ran.stdout
-
-    shown = page(f"{key}@")
+    ran = subprocess.run([*command, f"http://{HOST}:{broker.api_port}/api-docs"], capture_output=True, text=True, timeout=90)
+    assert ran.returncode == 0, ran.stderr
+    shown = ran.stdout
     assert "<title>Skein API</title>" in shown and "List connected clients and offline sessions" in shown
     assert shown.count("<h3>") > 50
-    assert "List connected clients" not in page("")

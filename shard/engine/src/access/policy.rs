@@ -228,6 +228,8 @@ pub struct Grant {
     pub client_id: Option<Box<str>>,
     /// Whether the client bypasses the ACL.
     pub superuser: bool,
+    /// Whether the attribute [`Self::OWN_MOUNTPOINT`] replaces the listener's mount point, even if it is unset.
+    pub has_own_mountpoint: bool,
     /// The field that names its user, if that is in the built-in database or a user file, and so can be revoked.
     pub user_key: Option<UserKey>,
     /// The field by which an external database or directory has looked up its user.
@@ -254,6 +256,9 @@ pub struct Grant {
 }
 
 impl Grant {
+    /// The attribute with the mount point of a client inside the process.
+    pub const OWN_MOUNTPOINT: &str = "own_mountpoint";
+
     /// Whether `name` is among [`Self::trusted_attributes`].
     #[must_use]
     pub fn trusts_attribute(&self, name: &str) -> bool {
@@ -326,6 +331,17 @@ impl Granted {
     /// The client ID without its tenant, given the session's ID.
     pub(crate) fn own_id<'a>(&'a self, session: &'a ClientId) -> &'a str {
         Grant::own_id(self.full.as_deref(), session.as_str())
+    }
+
+    /// The client's mount point, given its listener's.
+    #[inline]
+    pub(crate) fn mountpoint<'a>(&'a self, of_listener: &'a str) -> &'a str {
+        match &self.full {
+            Some(grant) if grant.has_own_mountpoint => {
+                grant.attributes.find(Grant::OWN_MOUNTPOINT).unwrap_or("")
+            }
+            Some(_) | None => of_listener,
+        }
     }
 
     /// Remembers the client's own ID, because its session gets another.

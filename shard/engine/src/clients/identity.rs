@@ -22,7 +22,7 @@ impl Clients {
         let Some(connection) = self.connections.get(key) else {
             return Identity::default();
         };
-        let mountpoint = &self.listeners.of(connection.listener).mountpoint;
+        let mountpoint = granted.mountpoint(&self.listeners.of(connection.listener).mountpoint);
         let username = connect.username;
         let (peer, name) = (connection.peer.into(), username.unwrap_or(""));
         let placeholders = Placeholders {

@@ -50,7 +50,7 @@ impl Clients {
         let Some(connection) = self.connections.get(key) else {
             return true;
         };
-        let mountpoint = &*self.listeners.of(connection.listener).mountpoint;
+        let mountpoint = granted.mountpoint(&self.listeners.of(connection.listener).mountpoint);
         let settings = self.generations.of(connection.generation);
         let (subscribed, rewrite) = (&settings.auto_subscribe, &settings.rewrite);
         if mountpoint.is_empty() && subscribed.is_empty() && rewrite.is_empty() {
@@ -155,7 +155,8 @@ pub(crate) fn rewrite_and_mount<'t>(
 
 /// Splits off what is not part of the topic: `$share/<group>/`, `$queue/`, `$exclusive/`,
 /// `$delayed/<seconds>/`.
-pub(crate) fn split_prefix(text: &str) -> (&str, &str) {
+#[must_use]
+pub fn split_prefix(text: &str) -> (&str, &str) {
     let levels = match text.split('/').next() {
         Some("$share" | "$delayed") => 2,
         Some("$queue" | "$exclusive") => 1,

@@ -173,8 +173,8 @@ impl Shard {
                     ..TransportInfo::default()
                 };
                 self.engine.set_transport_info(connection, info);
-                if local.is_superuser {
-                    self.engine.grant_superuser(connection);
+                if let Some(mountpoint) = &local.superuser_mountpoint {
+                    self.engine.grant_superuser(connection, mountpoint);
                 }
                 self.attach(connection, local.socket, None);
                 self.queue_pending(connection, true);

@@ -12,6 +12,8 @@ pub(crate) struct Caller {
     pub(crate) name: Box<str>,
     pub(crate) role: Role,
     pub(crate) scopes: Scopes,
+    /// The tenant that the key is confined to.
+    pub(crate) tenant: Option<Box<str>>,
     /// Whether it is a dashboard user.
     pub(crate) is_user: bool,
     /// Whether its account was made through the API, so that every node of a cluster can check it.
@@ -33,6 +35,7 @@ impl Caller {
             name: name.into(),
             role,
             scopes: Scopes::default(),
+            tenant: None,
             is_user: true,
             is_replicated: false,
             hash,

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 
 use super::users::check_new_name;
 use super::{KEYS, check_description, store};
-use crate::auth::{HASH_PREFIX, Scope, StoredKey, hash, random};
+use crate::auth::{HASH_PREFIX, Namespace, Scope, StoredKey, hash, random};
 use crate::middleware::ApiAuth;
 use crate::request::{AuditNames, Audited, Body, PathParams, Problem, time};
 use crate::routes::context::Context;
@@ -28,6 +28,9 @@ pub(crate) struct ApiKey {
     /// Missing: all
     #[serde(skip_serializing_if = "Option::is_none")]
     scopes: Option<Vec<String>>,
+    /// The tenant that it is confined to; missing for an operator's key
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tenant: Option<String>,
     expired: bool,
     /// A time, or `infinity`
     expired_at: String,
@@ -47,6 +50,8 @@ pub(crate) struct ApiKeySettings {
     role: Option<String>,
     /// Empty (default): all
     scopes: Option<Vec<String>>,
+    /// Confines the key to this isolated tenant; can't be changed later
+    tenant: Option<String>,
     /// A time, a duration from now such as `90d`, or `infinity` (default)
     #[serde(default, deserialize_with = "time::text_or_number")]
     expired_at: Option<String>,
@@ -95,6 +100,7 @@ impl StoredKey {
             enable: self.enable,
             role: self.role,
             scopes: Some(self.scopes).filter(|scopes| !scopes.is_empty()),
+            tenant: self.tenant,
             expired: time::parse(&self.expired_at).is_some_and(|until| until <= time::now()),
             expired_at: self.expired_at,
             created_at: self.created_at,
@@ -126,8 +132,12 @@ pub(crate) async fn create_api_key(
     let _editing = context.auth.live.edit().await;
     let name = settings.name.clone().unwrap_or_default();
     check_new_name(&context.auth, "name", &name)?;
+    if let Some(tenant) = &settings.tenant {
+        Namespace::check(&context.broker, tenant)?;
+    }
     let secret = hex::encode(random::<24>()?);
     let key = StoredKey {
+        tenant: settings.tenant.clone(),
         secret_hash: format!("{HASH_PREFIX}{}", hex::encode(hash(secret.as_bytes()))),
         created_at: time::seconds_text(time::now()),
         ..StoredKey::default()
@@ -162,7 +172,11 @@ pub(crate) async fn change_api_key(
     if settings.name.as_ref().is_some_and(|other| *other != name) {
         return Err(Problem::bad_request("`name` can't be changed"));
     }
-    let key = find(&context.auth, &name)?.with_settings(&name, settings)?;
+    let key = find(&context.auth, &name)?;
+    if settings.tenant.is_some() && settings.tenant != key.tenant {
+        return Err(Problem::bad_request("`tenant` can't be changed"));
+    }
+    let key = key.with_settings(&name, settings)?;
     store(&context, (KEYS, &name), Some(&key)).await?;
     Ok(Json(key.view(&name)))
 }

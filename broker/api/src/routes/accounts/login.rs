@@ -38,6 +38,9 @@ pub(crate) struct LoginResponse {
     /// The token's scopes; missing: all
     #[serde(skip_serializing_if = "Option::is_none")]
     scopes: Option<Vec<&'static str>>,
+    /// The tenant that the token is confined to
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tenant: Option<Box<str>>,
     version: &'static str,
     /// Seconds until the token expires; for a key, counted from its last use
     expires_in: u64,
@@ -55,12 +58,14 @@ impl LoginResponse {
         let lifetime = signed
             .as_ref()
             .map_or(TOKEN_IDLE_TIMEOUT, |_| accounts.token_lifetime);
+        let tenant = caller.tenant.clone();
         let token = signed.or_else(|| auth.tokens.issue(caller, auth.limiter.now()));
         let none = || Problem::unavailable("the system's random number generator failed");
         Ok(Self {
             token: token.ok_or_else(none)?,
             role,
             scopes: (!scopes.is_unrestricted()).then(|| scopes.iter().map(Scope::name).collect()),
+            tenant,
             version: env!("CARGO_PKG_VERSION"),
             expires_in: lifetime.as_secs(),
         })
@@ -91,7 +96,7 @@ pub(crate) async fn login(
     LoginResponse::issue(&auth, caller).map(Json)
 }
 
-declare!(logout: access = AnyRole, scope = None, cluster = Local);
+declare!(logout: access = AnyRole, scope = None, cluster = Local, admits_tenants = true);
 /// Revoke the bearer token of this request
 #[utoipa::path(post, path = "/logout", tag = "Login", responses((status = 204, description = "Revoked")))]
 pub(crate) async fn logout(context: Context, headers: HeaderMap) -> Result<StatusCode, Problem> {

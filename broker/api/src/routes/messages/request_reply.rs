@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, LazyLock, Mutex, Weak};
 
 use axum::{Extension, Json};
 use broker_config::value::Interval;
@@ -10,7 +10,7 @@ use broker_control::{HttpConnection, locked};
 use broker_integration::Integration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tokio::sync::{Mutex as AsyncMutex, Semaphore};
+use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
 use wire_message::{Qos, TopicRef};
@@ -18,14 +18,15 @@ use wire_mqtt::{Publish, PublishProperties, ReasonCode, RetainHandling};
 
 use super::publish::{Encoding, TopicLimits};
 use super::subscriber::{Incoming, ReceivedMessage, Subscriber, check_filter, parse_duration};
-use crate::auth::{Scope, random};
+use crate::auth::{Namespace, Scope, WatchSlots, random};
 use crate::request::{Audited, Body, ErrorCode, Problem};
 use crate::routes::clients::subscriptions::parse_qos;
 use crate::routes::context::Context;
+use crate::routes::local_client::device_mount;
 
 /// Maximum number of waiting requests, which leaves half of the HTTP server's connections to others. Further ones get 429.
 const WAITING_MAX: usize = 64;
-static WAITING: Semaphore = Semaphore::const_new(WAITING_MAX);
+static WAITING: LazyLock<WatchSlots> = LazyLock::new(WatchSlots::default);
 
 /// The locks of [`ReplyMatcher::lock`]: at most one for each waiting request.
 static LOCKS: Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>> = Mutex::new(BTreeMap::new());
@@ -64,7 +65,7 @@ pub(crate) struct ReplyMessage {
     elapsed_ms: u64,
 }
 
-declare!(send_request: access = Administrator, scope = Publish, cluster = Local, audited = Never);
+declare!(send_request: access = Administrator, scope = Publish, cluster = Local, audited = Never, admits_tenants = true);
 /// Publish a message and wait for the reply; only for administrators
 ///
 /// A key with scopes needs `connections` as well as `publish`. The ACL does not apply. Without a reply, the error is
@@ -72,6 +73,7 @@ declare!(send_request: access = Administrator, scope = Publish, cluster = Local,
 #[utoipa::path(post, path = "/request", tag = "Publish", request_body = RequestMessage, responses((status = 200, body = ReplyMessage)))]
 pub(crate) async fn send_request(
     context: Context,
+    namespace: Namespace,
     Extension(integration): Extension<Integration>,
     connection: Option<Extension<HttpConnection>>,
     body: Result<Body<RequestMessage>, Problem>,
@@ -89,22 +91,27 @@ pub(crate) async fn send_request(
     let matcher = ReplyMatcher::new(&request, &payload)?;
     let mut publish = Publish {
         qos: parse_qos(request.qos.unwrap_or(1))?,
-        properties: matcher.properties()?,
+        properties: matcher.properties(device_mount(
+            &context.broker,
+            &namespace,
+            &request.topic,
+        ))?,
         ..Publish::new(topic, &payload)
     };
-    let _permit = WAITING.try_acquire().map_err(|_| {
-        let message = format!("{WAITING_MAX} requests are already waiting for their replies");
+    let _permit = WAITING.take_share(&context.caller, WAITING_MAX).ok_or_else(|| {
+        let message = format!("{WAITING_MAX} requests are already waiting for their replies, or a quarter of that for one tenant");
         Problem::new(ErrorCode::TooManyRequests, message)
     })?;
     let _protection = connection.map(|it| it.protect());
 
-    let (deadline, lock) = (Instant::now() + timeout.0, matcher.lock());
+    let (deadline, lock) = (Instant::now() + timeout.0, matcher.lock(&namespace));
     let _guard = timeout_at(deadline, lock.lock()).await.map_err(|_| {
         let message = "the request was not sent: another one is waiting on the same response topic";
         Problem::new(ErrorCode::TooManyRequests, message)
     })?;
     let opening = Subscriber::open(
         &context,
+        &namespace,
         &matcher.topic,
         Qos::AtLeastOnce,
         RetainHandling::Never,
@@ -120,7 +127,8 @@ pub(crate) async fn send_request(
     let sent = Instant::now();
     publish.properties.expiry_interval_s = Some(expiry_s(deadline - sent));
     subscriber.publish(&publish)?;
-    let reply = receive_reply(subscriber, &matcher, topic, &integration);
+    let has_rule = has_rule(&integration, &namespace.topic(&request.topic));
+    let reply = receive_reply(subscriber, &matcher, topic, has_rule);
     let message = timeout_at(deadline, reply).await.map_err(|_| {
         let message = format!("no reply on `{}` within {timeout}", matcher.topic);
         Problem::new(ErrorCode::ReplyTimeout, message)
@@ -165,20 +173,21 @@ impl ReplyMatcher {
         })
     }
 
-    /// The properties that tell an MQTT 5 device how to reply.
-    fn properties(&self) -> Result<PublishProperties<'_>, Problem> {
+    /// The properties that tell an MQTT 5 device how to reply. Its `mount` point is added to the topic of its reply.
+    fn properties(&self, mount: &str) -> Result<PublishProperties<'_>, Problem> {
+        let topic = self.topic.strip_prefix(mount).unwrap_or(&self.topic);
         Ok(PublishProperties {
-            response_topic: Some(parse_topic("response_topic", &self.topic)?),
+            response_topic: Some(parse_topic("response_topic", topic)?),
             correlation_data: Some(self.correlation_data.as_bytes()),
             ..PublishProperties::default()
         })
     }
 
     /// The lock that serializes this node's requests whose replies could not be told apart.
-    fn lock(&self) -> Arc<AsyncMutex<()>> {
+    fn lock(&self, namespace: &Namespace) -> Arc<AsyncMutex<()>> {
         let mut locks = locked(&LOCKS);
         locks.retain(|_, lock| lock.strong_count() > 0);
-        let key = serde_json::json!([self.topic, self.field]).to_string();
+        let key = serde_json::json!([namespace.topic(&self.topic), self.field]).to_string();
         let entry = locks.entry(key).or_default();
         let lock = entry.upgrade().unwrap_or_default();
         *entry = Arc::downgrade(&lock);
@@ -200,14 +209,12 @@ async fn receive_reply(
     mut subscriber: Subscriber,
     matcher: &ReplyMatcher,
     topic: TopicRef<'_>,
-    integration: &Integration,
+    has_rule: bool,
 ) -> Result<ReceivedMessage, Problem> {
     loop {
         match subscriber.next().await? {
             Incoming::Message(message) if matcher.matches(&message) => return Ok(message),
-            Incoming::Acknowledgement(ReasonCode::NoMatchingSubscribers)
-                if !has_rule(integration, topic) =>
-            {
+            Incoming::Acknowledgement(ReasonCode::NoMatchingSubscribers) if !has_rule => {
                 let message = format!("no client is subscribed to `{}`", topic.as_str());
                 return Err(Problem::new(ErrorCode::NoSubscribers, message));
             }
@@ -221,7 +228,10 @@ async fn receive_reply(
 }
 
 /// Whether a rule selects the topic. It may forward the request, for example over a bridge.
-fn has_rule(integration: &Integration, topic: TopicRef<'_>) -> bool {
+fn has_rule(integration: &Integration, topic: &str) -> bool {
+    let Ok(topic) = TopicRef::new(topic) else {
+        return false;
+    };
     let catalog = integration.catalog();
     let mut rules = catalog.rules.values();
     rules.any(|rule| rule.definition.enable && rule.rule.inputs().matches(topic))

@@ -20,7 +20,7 @@ use wire_mqtt::{
 };
 
 use super::publish::Encoding;
-use crate::auth::random;
+use crate::auth::{Namespace, random};
 use crate::request::Problem;
 use crate::routes::context::Context;
 use crate::routes::local_client;
@@ -70,14 +70,15 @@ pub(super) struct Subscriber {
 }
 
 impl Subscriber {
-    /// Connects and subscribes. Returns once the subscription is in force on all nodes.
+    /// Connects and subscribes, with the topics of `namespace`. Returns once the subscription is in force on all nodes.
     pub(super) async fn open(
         context: &Context,
+        namespace: &Namespace,
         filter: &str,
         qos: Qos,
         retain_handling: RetainHandling,
     ) -> Result<Self, Problem> {
-        let mut this = Self::connect(context).await?;
+        let mut this = Self::connect(context, namespace).await?;
         let request = FilterRequest {
             filter,
             qos,
@@ -132,11 +133,11 @@ impl Subscriber {
         }
     }
 
-    async fn connect(context: &Context) -> Result<Self, Problem> {
+    async fn connect(context: &Context, namespace: &Namespace) -> Result<Self, Problem> {
         let id = format!("skein-api-{}", hex::encode(random::<6>()?));
         let username = format!("api:{}", context.caller.name);
         let mut this = Self {
-            stream: local_client::connect_superuser(&context.broker, &username).await?,
+            stream: local_client::connect_superuser(&context.broker, &username, namespace).await?,
             client: Client::new(Settings::default()),
             started: tokio::time::Instant::now(),
             input: vec![0; CHUNK_BYTES],
@@ -149,8 +150,7 @@ impl Subscriber {
             .map_err(lost)?;
         let code = this.acknowledgement().await?;
         if code == ReasonCode::UnsupportedProtocolVersion {
-            let message =
-                "the API needs a listener that has 5.0 in `mqtt_versions` and no mount point";
+            let message = "the API needs a listener that has 5.0 in `mqtt_versions`";
             return Err(Problem::unavailable(message));
         }
         if code.is_error() {

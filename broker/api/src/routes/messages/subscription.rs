@@ -2,17 +2,19 @@
 
 use core::convert::Infallible;
 use core::time::Duration;
+use std::sync::LazyLock;
 
 use axum::Extension;
 use axum::response::Response;
 use broker_control::HttpConnection;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::sleep;
 use utoipa::IntoParams;
 use wire_mqtt::RetainHandling;
 
 use super::subscriber::{Incoming, ReceivedMessage, Subscriber, check_filter, parse_duration};
+use crate::auth::{Namespace, WatchSlots};
 use crate::request::{ErrorCode, Parameters, Problem};
 use crate::routes::clients::subscriptions::parse_qos;
 use crate::routes::context::Context;
@@ -20,7 +22,7 @@ use crate::routes::monitoring::watch::respond;
 
 /// Maximum number of subscriptions. Further ones get 429.
 const SUBSCRIPTIONS_MAX: usize = 16;
-static SUBSCRIPTIONS: Semaphore = Semaphore::const_new(SUBSCRIPTIONS_MAX);
+static SUBSCRIPTIONS: LazyLock<WatchSlots> = LazyLock::new(WatchSlots::default);
 
 /// The filter and options of a subscription.
 #[derive(Deserialize, IntoParams)]
@@ -37,7 +39,7 @@ pub(crate) struct SubscriptionQuery {
     duration: Option<String>,
 }
 
-declare!(stream_subscription: access = Administrator, scope = Connections, cluster = Local);
+declare!(stream_subscription: access = Administrator, scope = Connections, cluster = Local, admits_tenants = true);
 /// Subscribe to a topic filter; only for administrators
 ///
 /// The response begins once the subscription is in force on all nodes, and has one JSON object per line for each message. If the
@@ -45,6 +47,7 @@ declare!(stream_subscription: access = Administrator, scope = Connections, clust
 #[utoipa::path(get, path = "/subscribe", tag = "Subscriptions", params(SubscriptionQuery), responses((status = 200, body = ReceivedMessage, content_type = "application/x-ndjson")))]
 pub(crate) async fn stream_subscription(
     context: Context,
+    namespace: Namespace,
     connection: Option<Extension<HttpConnection>>,
     Parameters(query): Parameters<SubscriptionQuery>,
 ) -> Result<Response, Problem> {
@@ -54,12 +57,19 @@ pub(crate) async fn stream_subscription(
         Some(text) => parse_duration("duration", text)?.0,
         None => Duration::MAX,
     };
-    let permit = SUBSCRIPTIONS.try_acquire().map_err(|_| {
-        let message = format!("{SUBSCRIPTIONS_MAX} subscriptions are open through the API");
+    let permit = SUBSCRIPTIONS.take_share(&context.caller, SUBSCRIPTIONS_MAX).ok_or_else(|| {
+        let message = format!("{SUBSCRIPTIONS_MAX} subscriptions are open through the API, or a quarter of that for one tenant");
         Problem::new(ErrorCode::TooManyRequests, message)
     })?;
     let protection = connection.map(|it| it.protect());
-    let subscriber = Subscriber::open(&context, &query.topic, qos, RetainHandling::Always).await?;
+    let subscriber = Subscriber::open(
+        &context,
+        &namespace,
+        &query.topic,
+        qos,
+        RetainHandling::Always,
+    )
+    .await?;
     // A slow reader stalls the subscriber, and the limits of its session then apply.
     let (lines, output) = mpsc::channel(1);
     tokio::spawn(async move {

@@ -117,14 +117,20 @@ impl Engine {
         Drain::From(index)
     }
 
-    /// Authenticates a connection as a superuser before its CONNECT. A connection that is proxied to another node loses this.
-    pub fn grant_superuser(&mut self, connection: ConnectionKey) {
+    /// Authenticates a connection as a superuser before its CONNECT, with `mountpoint` in place of its listener's. A connection that
+    /// is proxied to another node loses this.
+    ///
+    /// A mount point that is no valid attribute value grants nothing.
+    pub fn grant_superuser(&mut self, connection: ConnectionKey, mountpoint: &str) {
         if let Some(connection) = self.clients.connections.get_mut(connection) {
-            let grant = Grant {
+            let mut grant = Grant {
                 superuser: true,
+                has_own_mountpoint: true,
                 ..Grant::default()
             };
-            connection.pending_mut().authenticated = Some(Ok(grant.into()));
+            if mountpoint.is_empty() || grant.attributes.set(Grant::OWN_MOUNTPOINT, mountpoint) {
+                connection.pending_mut().authenticated = Some(Ok(grant.into()));
+            }
         }
     }
 
