@@ -35,6 +35,9 @@ impl FeatureLevel {
     /// The replicated configuration may have `authorization.no_match = auto`.
     pub const AUTO_NO_MATCH: Self = Self(4);
 
+    /// An SQL connector may have `verify_hostname`.
+    pub const SQL_VERIFY_HOSTNAME: Self = Self(4);
+
     /// API keys and enrolled devices may belong to a tenant.
     pub const TENANT_KEYS: Self = Self(4);
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use broker_access::{Answer, Request, SqlTemplate};
+use broker_net::CANCEL_TIMEOUT;
 
 use crate::backend::BackendSettings;
 use crate::failure::Failure;
@@ -44,6 +45,10 @@ pub(crate) trait Driver: Send + Sync + 'static {
         request: &Request,
         timeout: Duration,
     ) -> Result<Answer, Failure>;
+
+    /// Closes a connection whose request was given up, and ends that request on the server. For most protocols,
+    /// dropping the connection does both.
+    async fn cancel(&self, _connection: Self::Connection) {}
 }
 
 /// The client through which one worker reaches the server, with the type of its driver erased.
@@ -58,6 +63,9 @@ pub(crate) trait BackendClient: Send {
         request: Option<&Request>,
         timeout: Duration,
     ) -> Result<Answer, Failure>;
+
+    /// Ends the last request on the server if it has timed out, within [`CANCEL_TIMEOUT`].
+    async fn cancel(&mut self);
 }
 
 /// Creates `size` clients for one runtime, without connecting yet.
@@ -80,6 +88,7 @@ pub(crate) fn clients(driver: impl Driver, count: usize) -> Vec<Box<dyn BackendC
         Box::new(Reconnecting {
             driver: Arc::clone(&driver),
             idle: None,
+            busy: None,
         })
     };
     (0..count).map(client).collect()
@@ -89,18 +98,21 @@ pub(crate) fn clients(driver: impl Driver, count: usize) -> Vec<Box<dyn BackendC
 struct Reconnecting<D: Driver> {
     driver: Arc<D>,
     idle: Option<D::Connection>,
+    /// The connection of a request that has no response yet.
+    busy: Option<D::Connection>,
 }
 
 #[async_trait]
 impl<D: Driver> BackendClient for Reconnecting<D> {
     async fn probe(&mut self, query: Option<&SqlTemplate>) -> Result<(), Failure> {
         let driver = &self.driver;
-        let mut connection = driver.connect().await?;
-        driver.ping(&mut connection).await?;
+        let connection = driver.connect().await?;
+        let connection = self.busy.insert(connection);
+        driver.ping(connection).await?;
         let Some(query) = query else {
             return Ok(());
         };
-        let columns = driver.columns(&mut connection, query.statement()).await?;
+        let columns = driver.columns(connection, query.statement()).await?;
         if let Some(columns) = columns {
             query.check_columns(&columns)?;
         }
@@ -126,25 +138,31 @@ impl<D: Driver> BackendClient for Reconnecting<D> {
         let result = tokio::time::timeout(timeout, attempts).await;
         result.unwrap_or(Err(Failure::Timeout))
     }
+
+    async fn cancel(&mut self) {
+        if let Some(connection) = self.busy.take() {
+            _ = tokio::time::timeout(CANCEL_TIMEOUT, self.driver.cancel(connection)).await;
+        }
+    }
 }
 
 impl<D: Driver> Reconnecting<D> {
     /// Keeps the connection only after a success, so that a late response cannot answer another request.
     async fn send_on(
         &mut self,
-        mut connection: D::Connection,
+        connection: D::Connection,
         request: Option<&Request>,
         timeout: Duration,
     ) -> Result<Answer, Failure> {
         let driver = &self.driver;
+        let connection = self.busy.insert(connection);
         let answer = if let Some(request) = request {
-            driver.execute(&mut connection, request, timeout).await?
+            driver.execute(connection, request, timeout).await
         } else {
-            driver.ping(&mut connection).await?;
-            Answer::Ignore
+            driver.ping(connection).await.map(|()| Answer::Ignore)
         };
-        self.idle = Some(connection);
-        Ok(answer)
+        self.idle = self.busy.take().filter(|_| answer.is_ok());
+        answer
     }
 }
 

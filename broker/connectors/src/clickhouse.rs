@@ -1,17 +1,18 @@
 //! `ClickHouse`, through its HTTP interface with the format `JSONEachRow`.
 
-use core::hash::{Hash as _, Hasher as _};
+use core::hash::{BuildHasher as _, Hash as _, Hasher as _};
 use core::num::NonZeroU8;
 use core::sync::atomic::{AtomicBool, Ordering};
-use std::hash::DefaultHasher;
+use std::hash::{DefaultHasher, RandomState};
 
 use async_trait::async_trait;
 use broker_net::http::{Endpoint, exchange};
-use reqwest::{Client, Url};
+use reqwest::{Client, RequestBuilder, Url};
 use serde::{Deserialize, Serialize};
 use shard_rules::Output;
 use utoipa::ToSchema;
 
+use crate::cancel::{Cancel, Cancellations};
 use crate::contract::{Action, Batching, Connector, Failure, Identity, Settings};
 use crate::json_template::{JsonTemplate, quoted};
 use crate::setting::{Interval, Secret, Templated, Tls};
@@ -102,6 +103,7 @@ pub(crate) struct Session {
     node: String,
     /// Cleared when the server turns out not to know [`TOKEN`].
     takes_tokens: AtomicBool,
+    cancellations: Cancellations,
 }
 
 #[async_trait]
@@ -127,6 +129,7 @@ impl Connector for ClickHouse {
             password: self.settings.password.clone().unwrap_or_default(),
             node: identity.node.clone(),
             takes_tokens: AtomicBool::new(true),
+            cancellations: Cancellations::default(),
         })
     }
 
@@ -135,20 +138,42 @@ impl Connector for ClickHouse {
     }
 }
 
+/// The request that kills a query. The server does not end an insert whose connection is closed.
+struct Kill(RequestBuilder);
+
+#[async_trait]
+impl Cancel for Kill {
+    async fn cancel(self) {
+        _ = exchange(self.0).await;
+    }
+}
+
 impl Session {
+    fn request(&self, query: &str, settings: &[(&str, &str)], data: String) -> RequestBuilder {
+        let mut url = self.url.clone();
+        url.query_pairs_mut()
+            .extend_pairs(settings)
+            .append_pair("query", query);
+        let request = self.client.post(url).body(data);
+        request.basic_auth(&self.username, Some(self.password.expose()))
+    }
+
     async fn post(
         &self,
         query: &str,
         settings: &[(&str, &str)],
         data: String,
     ) -> Result<(), String> {
-        let mut url = self.url.clone();
-        url.query_pairs_mut()
-            .extend_pairs(settings)
-            .append_pair("query", query);
-        let request = self.client.post(url).body(data);
-        let request = request.basic_auth(&self.username, Some(self.password.expose()));
-        match exchange(request).await? {
+        self.cancellations.wait().await;
+        let id = format!("skein-{:016x}", RandomState::new().hash_one(0_u8));
+        let settings = [settings, &[("query_id", id.as_str())]].concat();
+        let kill = format!("KILL QUERY WHERE query_id = '{id}' SYNC");
+        let kill = Kill(self.request(&kill, &[], "\n".to_owned()));
+        let running = self.cancellations.guard(kill);
+        // Without a response, the query may still run.
+        let response = exchange(self.request(query, &settings, data)).await?;
+        running.finish();
+        match response {
             // An error can follow the status 200, if the server has already sent progress headers.
             (_, body) if body.starts_with("Code: ") => Err(body),
             (status, _) if status.is_success() => Ok(()),

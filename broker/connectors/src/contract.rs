@@ -1,8 +1,12 @@
 //! What a kind of bridge implements: a [`Connector`], and an [`Action`], a [`Source`] or both.
 //!
 //! Every `new` validates and may read local files, but runs outside Tokio and uses no network.
-//! Every future may be dropped at any await, on a time-out or when the settings change. An error
-//! text is shown to the user: it quotes the server's own message, and never contains a secret.
+//! An error text is shown to the user: it quotes the server's own message, and never contains a secret.
+//!
+//! Every future may be dropped at any await, on a time-out or when the settings change. Its request must then end on the
+//! server too. Where closing the connection does not do that, the kind holds a guard of `cancel.rs` during the request.
+//!
+//! What is stored for an item must not depend on the other items of its batch, or on earlier batches.
 
 use core::convert::Infallible;
 use core::time::Duration;
@@ -126,6 +130,9 @@ pub trait Action: Sized + Send + Sync + 'static {
         connection: &Connection<Self::Connector>,
         items: &[Self::Item],
     ) -> Result<(), Failure>;
+
+    /// Reports that [`Action::send`] has timed out. A connection that requests share, and answers in order, is then useless.
+    fn timed_out(&self, _connection: &Connection<Self::Connector>) {}
 
     /// Checks the action's own target, such as a table. This only sets the action's status.
     async fn check(&self, _connection: &Connection<Self::Connector>) -> Result<(), String> {

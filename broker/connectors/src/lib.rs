@@ -18,6 +18,7 @@ pub mod contract;
 pub mod limits;
 pub mod setting;
 
+mod cancel;
 #[cfg(test)]
 mod harness;
 mod host;

@@ -1,16 +1,16 @@
 //! `MySQL` and `MariaDB`.
 
-use core::num::NonZeroU8;
-
 use async_trait::async_trait;
 use broker_net::describe;
+use broker_net::mysql::{Dialer, Session};
 use mysql_async::prelude::Queryable as _;
-use mysql_async::{Conn, Opts, TxOpts, Value};
+use mysql_async::{Conn, TxOpts, Value};
 use shard_rules::Output;
 
+use crate::cancel::Cancel;
 use crate::contract::{Action, Batching, Connector, Failure, Identity};
 use crate::skeleton::Datum;
-use crate::sql::{Dialect, Pool, SqlParameters, SqlSettings, Statement};
+use crate::sql::{Dialect, Lease, Pool, SqlParameters, SqlSettings, Statement};
 use crate::{Entry, Error};
 
 /// SQLSTATE classes that a row causes: truncation, data, integrity, a view's check option, `SIGNAL`.
@@ -30,59 +30,64 @@ const LAST_KEYS: [&str; 2] = ["entry '2147483647' for key", "entry '4294967295' 
 /// How the driver describes a request that it does not send.
 const PACKET_TOO_LARGE: &str = "larger than max_allowed_packet";
 
-/// Prepared statements per connection. There is one for each size of a batch.
+/// Prepared statements per connection. There is one for each size of a batch and each combination of types.
 const STATEMENTS_MAX: usize = 16;
 
-/// The connector.
+/// The connector, and also its connection.
 pub(crate) struct MySql {
-    options: Opts,
-    pool_size: NonZeroU8,
-}
-
-/// Its connections.
-pub(crate) struct Sessions {
-    options: Opts,
-    pool: Pool<Conn>,
+    dialer: Dialer,
+    pool: Pool<Session>,
 }
 
 #[async_trait]
 impl Connector for MySql {
     type Settings = SqlSettings;
-    type Connection = Sessions;
+    type Connection = Self;
 
     fn new(settings: SqlSettings) -> Result<Self, Error> {
-        let options = broker_net::mysql::options(&settings.to_server(3306)?, true)
+        let verify_hostname = settings.verify_hostname.unwrap_or(true);
+        if !verify_hostname && settings.ssl.cacertfile.is_none() {
+            // Anybody can get a certificate from a public CA.
+            let reason = "required with `verify_hostname = false`";
+            return Err(Error::new("ssl.cacertfile", reason));
+        }
+        let options = broker_net::mysql::options(&settings.to_server(3306)?, verify_hostname)
             .stmt_cache_size(STATEMENTS_MAX)
             // The server's default may be off, and the rows would never be committed.
             .setup(vec!["SET autocommit = 1"]);
         Ok(Self {
-            options: options.into(),
-            pool_size: settings.pool_size,
+            dialer: Dialer::new(options),
+            pool: Pool::new(settings.pool_size),
         })
     }
 
-    async fn connect(&self, _: &Identity) -> Result<Sessions, String> {
-        Ok(Sessions {
-            options: self.options.clone(),
-            pool: Pool::new(self.pool_size),
+    async fn connect(&self, _: &Identity) -> Result<Self, String> {
+        Ok(Self {
+            dialer: self.dialer.clone(),
+            pool: self.pool.reopen(),
         })
     }
 
-    async fn check(&self, sessions: &Sessions) -> Result<(), String> {
-        let mut session = sessions.take().await?;
-        session.ping().await.map_err(|error| message(&error))?;
-        sessions.pool.put(session);
+    async fn check(&self, server: &Self) -> Result<(), String> {
+        let mut lease = server.lease().await?;
+        let pong = lease.session.connection.ping().await;
+        pong.map_err(|error| message(&error))?;
+        lease.release();
         Ok(())
     }
 }
 
-impl Sessions {
-    async fn take(&self) -> Result<Conn, String> {
-        if let Some(session) = self.pool.take() {
-            return Ok(session);
-        }
-        let session = Conn::new(self.options.clone()).await;
-        session.map_err(|error| message(&error))
+impl MySql {
+    async fn lease(&self) -> Result<Lease<'_, Session>, String> {
+        let lease = self.pool.lease(|_| true, self.dialer.open()).await;
+        lease.map_err(|error| message(&error))
+    }
+}
+
+#[async_trait]
+impl Cancel for Session {
+    async fn cancel(self) {
+        self.close().await;
     }
 }
 
@@ -107,26 +112,27 @@ impl Action for MySqlAction {
         Ok(self.0.bind(output)?.into_iter().map(value).collect())
     }
 
-    async fn send(&self, sessions: &Sessions, rows: &[Vec<Value>]) -> Result<(), Failure> {
-        let _permit = sessions.pool.admit().await;
-        let mut session = sessions.take().await.map_err(Failure::Retry)?;
-        let result = self.execute(&mut session, rows).await;
+    async fn send(&self, server: &MySql, rows: &[Vec<Value>]) -> Result<(), Failure> {
+        let mut lease = server.lease().await.map_err(Failure::Retry)?;
+        let connection = &mut lease.session.connection;
+        let result = self.execute(connection, rows).await;
         let result = result.map_err(|error| failure(&error));
         // A packet that is too large ends the connection. A failover needs a new one.
         let is_rejected = matches!(result, Err(Failure::Rejected(_)));
-        if result.is_ok() || (is_rejected && session.ping().await.is_ok()) {
-            sessions.pool.put(session);
+        if result.is_ok() || (is_rejected && connection.ping().await.is_ok()) {
+            lease.release();
         }
         result
     }
 
-    async fn check(&self, sessions: &Sessions) -> Result<(), String> {
-        let mut session = sessions.take().await?;
+    async fn check(&self, server: &MySql) -> Result<(), String> {
+        let mut lease = server.lease().await?;
+        let connection = &mut lease.session.connection;
         // Closing it keeps it out of the cache, so the next check asks the server again.
-        let prepared = session.prep(self.0.single()).await;
-        let closed = session.close(prepared.map_err(|it| message(&it))?).await;
+        let prepared = connection.prep(self.0.single()).await;
+        let closed = connection.close(prepared.map_err(|it| message(&it))?).await;
         closed.map_err(|error| message(&error))?;
-        sessions.pool.put(session);
+        lease.release();
         Ok(())
     }
 }
@@ -135,18 +141,33 @@ impl MySqlAction {
     /// Writes all rows or none, if the table supports transactions.
     async fn execute(&self, session: &mut Conn, rows: &[Vec<Value>]) -> mysql_async::Result<()> {
         if let Some(sql) = self.0.for_rows(rows.len()) {
-            return session.exec_drop(sql, rows.concat()).await;
+            let values = rows.concat();
+            return session.exec_drop(typed(&sql, &values), values).await;
         }
         let sql = self.0.single();
         let mut transaction = session.start_transaction(TxOpts::default()).await?;
         for row in rows {
-            if let Err(error) = transaction.exec_drop(sql.as_str(), row.clone()).await {
+            if let Err(error) = transaction.exec_drop(typed(&sql, row), row.clone()).await {
                 _ = transaction.rollback().await;
                 return Err(error);
             }
         }
         transaction.commit().await
     }
+}
+
+/// `sql` with the types of `values` in a comment, so that a prepared statement is reused only for the same types.
+///
+/// `MySQL` keeps the type of a number for its parameter, and casts the strings of later executions to it: `"007"` to 7.
+fn typed(sql: &str, values: &[Value]) -> String {
+    let letter = |value: &Value| match value {
+        Value::NULL => 'n',
+        Value::Int(_) | Value::UInt(_) => 'i',
+        Value::Float(_) | Value::Double(_) => 'f',
+        Value::Bytes(_) | Value::Date(..) | Value::Time(..) => 's',
+    };
+    let types: String = values.iter().map(letter).collect();
+    format!("/* {types} */ {sql}")
 }
 
 fn value(datum: Datum) -> Value {

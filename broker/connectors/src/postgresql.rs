@@ -1,22 +1,23 @@
 //! `PostgreSQL` and `TimescaleDB`.
 
-use core::error::Error as StdError;
-use core::num::NonZeroU8;
+mod value;
+
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use broker_net::describe;
 use broker_net::postgresql::{Dialer, Session};
-use bytes::BytesMut;
 use futures_util::future::join_all;
 use shard_rules::Output;
 use tokio::sync::Mutex;
 use tokio_postgres::Client;
-use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
+use tokio_postgres::types::{ToSql, Type};
 
+use self::value::{Parameter, base_type};
+use crate::cancel::Cancel;
 use crate::contract::{Action, Batching, Connector, Failure, Identity};
 use crate::skeleton::Datum;
-use crate::sql::{Dialect, Pool, SqlParameters, SqlSettings, Statement};
+use crate::sql::{Dialect, Lease, Pool, SqlParameters, SqlSettings, Statement};
 use crate::{Entry, Error};
 
 /// SQLSTATE classes that a row causes: cardinality, data, integrity, a trigger's change, a view's
@@ -40,14 +41,8 @@ const SEQUENCE_EXHAUSTED: &str = "2200H";
 /// from the parser of a type such as `ltree` or `tsquery`.
 const REJECTED_CODES: [&str; 2] = ["42601", "42622"];
 
-/// The connector.
+/// The connector, and also its connection.
 pub(crate) struct PostgreSql {
-    dialer: Dialer,
-    pool_size: NonZeroU8,
-}
-
-/// Its connections.
-pub(crate) struct Sessions {
     dialer: Dialer,
     pool: Pool<Session>,
 }
@@ -55,47 +50,55 @@ pub(crate) struct Sessions {
 #[async_trait]
 impl Connector for PostgreSql {
     type Settings = SqlSettings;
-    type Connection = Sessions;
+    type Connection = Self;
 
     fn new(settings: SqlSettings) -> Result<Self, Error> {
+        if settings.verify_hostname == Some(false) {
+            let reason = "can be `false` only for MySQL";
+            return Err(Error::new("verify_hostname", reason));
+        }
         Ok(Self {
             dialer: Dialer::new(&settings.to_server(5432)?),
-            pool_size: settings.pool_size,
+            pool: Pool::new(settings.pool_size),
         })
     }
 
-    async fn connect(&self, _: &Identity) -> Result<Sessions, String> {
-        Ok(Sessions {
+    async fn connect(&self, _: &Identity) -> Result<Self, String> {
+        Ok(Self {
             dialer: self.dialer.clone(),
-            pool: Pool::new(self.pool_size),
+            pool: self.pool.reopen(),
         })
     }
 
-    async fn check(&self, sessions: &Sessions) -> Result<(), String> {
-        let session = sessions.take().await?;
-        let checked = session.client.check_connection().await;
+    async fn check(&self, server: &Self) -> Result<(), String> {
+        let lease = server.lease().await?;
+        let checked = lease.session.client.check_connection().await;
         checked.map_err(|error| message(&error))?;
-        sessions.pool.put(session);
+        lease.release();
         Ok(())
     }
 }
 
-impl Sessions {
-    async fn take(&self) -> Result<Session, String> {
-        while let Some(session) = self.pool.take() {
-            if !session.client.is_closed() {
-                return Ok(session);
-            }
-        }
-        self.dialer.open().await.map_err(|error| message(&error))
+impl PostgreSql {
+    async fn lease(&self) -> Result<Lease<'_, Session>, String> {
+        let is_open: fn(&Session) -> bool = |session| !session.client.is_closed();
+        let lease = self.pool.lease(is_open, self.dialer.open()).await;
+        lease.map_err(|error| message(&error))
+    }
+}
+
+#[async_trait]
+impl Cancel for Session {
+    async fn cancel(self) {
+        self.close().await;
     }
 }
 
 /// The action.
 pub(crate) struct PostgreSqlAction {
     statement: Statement,
-    /// Which parameters are `bytea`, as of the last health check.
-    binary: Mutex<Option<Arc<[bool]>>>,
+    /// The types of the parameters, as of the last health check.
+    types: Mutex<Option<Arc<[Type]>>>,
 }
 
 type Row = Vec<Option<Vec<u8>>>;
@@ -109,7 +112,7 @@ impl Action for PostgreSqlAction {
     fn new(parameters: SqlParameters, _: &PostgreSql) -> Result<Self, Error> {
         Ok(Self {
             statement: Statement::new(&parameters.sql, Dialect::PostgreSql)?,
-            binary: Mutex::default(),
+            types: Mutex::default(),
         })
     }
 
@@ -122,45 +125,45 @@ impl Action for PostgreSqlAction {
         Ok(values.map(Datum::into_bytes).collect())
     }
 
-    async fn send(&self, sessions: &Sessions, rows: &[Row]) -> Result<(), Failure> {
-        let _permit = sessions.pool.admit().await;
-        let mut session = sessions.take().await.map_err(Failure::Retry)?;
-        let known = self.binary.lock().await.clone();
-        let binary = match known {
-            Some(binary) => binary,
-            None => self.prepare(&mut session).await.map_err(Failure::Retry)?,
+    async fn send(&self, server: &PostgreSql, rows: &[Row]) -> Result<(), Failure> {
+        let mut lease = server.lease().await.map_err(Failure::Retry)?;
+        let client = &mut lease.session.client;
+        let known = self.types.lock().await.clone();
+        let types = match known {
+            Some(types) => types,
+            None => self.prepare(client).await.map_err(Failure::Retry)?,
         };
-        let result = self.execute(&mut session.client, rows, &binary).await;
+        let result = self.execute(client, rows, &types).await;
         let result = result.map_err(|error| failure(&error));
         // After a failover, a new connection may reach another server.
         if !matches!(result, Err(Failure::Retry(_))) {
-            sessions.pool.put(session);
+            lease.release();
         }
         result
     }
 
-    async fn check(&self, sessions: &Sessions) -> Result<(), String> {
-        let mut session = sessions.take().await?;
-        let prepared = self.prepare(&mut session).await;
-        sessions.pool.put(session);
+    async fn check(&self, server: &PostgreSql) -> Result<(), String> {
+        let mut lease = server.lease().await?;
+        let prepared = self.prepare(&mut lease.session.client).await;
+        lease.release();
         prepared.map(drop)
     }
 }
 
 impl PostgreSqlAction {
-    /// Prepares the statement, and returns and caches which parameters are `bytea`.
-    async fn prepare(&self, session: &mut Session) -> Result<Arc<[bool]>, String> {
+    /// Prepares the statement, and returns and caches the types of its parameters.
+    async fn prepare(&self, client: &mut Client) -> Result<Arc<[Type]>, String> {
         let types = async {
             // The transaction keeps a connection pooler on one server connection.
-            let transaction = session.client.transaction().await?;
+            let transaction = client.transaction().await?;
             let prepared = transaction.prepare(&self.statement.single()).await?;
-            let binary: Arc<[bool]> = prepared.params().iter().map(is_bytea).collect();
+            let types: Arc<[Type]> = prepared.params().iter().map(base_type).cloned().collect();
             drop(prepared);
-            transaction.commit().await.map(|()| binary)
+            transaction.commit().await.map(|()| types)
         };
-        let binary = types.await.map_err(|error| message(&error));
-        *self.binary.lock().await = binary.clone().ok();
-        binary
+        let types = types.await.map_err(|error| message(&error));
+        *self.types.lock().await = types.clone().ok();
+        types
     }
 
     /// Writes all rows or none. Statements are unnamed, which works behind a connection pooler.
@@ -168,11 +171,11 @@ impl PostgreSqlAction {
         &self,
         client: &mut Client,
         rows: &[Row],
-        binary: &[bool],
+        types: &[Type],
     ) -> Result<(), tokio_postgres::Error> {
-        let values = rows.iter().flat_map(|row| row.iter().zip(binary));
+        let values = rows.iter().flat_map(|row| row.iter().zip(types));
         let values: Vec<_> = values
-            .map(|(value, &is_binary)| Parameter(value.as_deref(), is_binary))
+            .map(|(value, kind)| Parameter(value.as_deref(), kind))
             .collect();
         let values: Vec<_> = values
             .iter()
@@ -196,35 +199,6 @@ impl PostgreSqlAction {
         }
         transaction.commit().await
     }
-}
-
-fn is_bytea(kind: &Type) -> bool {
-    *kind == Type::BYTEA || matches!(kind.kind(), Kind::Domain(base) if is_bytea(base))
-}
-
-/// A value, and whether it is raw bytes. The server parses any other as the type that it needs.
-#[derive(Debug)]
-struct Parameter<'a>(Option<&'a [u8]>, bool);
-
-impl ToSql for Parameter<'_> {
-    fn to_sql(
-        &self,
-        _: &Type,
-        out: &mut BytesMut,
-    ) -> Result<IsNull, Box<dyn StdError + Sync + Send>> {
-        out.extend_from_slice(self.0.unwrap_or_default());
-        Ok(self.0.map_or(IsNull::Yes, |_| IsNull::No))
-    }
-
-    fn accepts(_: &Type) -> bool {
-        true
-    }
-
-    fn encode_format(&self, _: &Type) -> Format {
-        if self.1 { Format::Binary } else { Format::Text }
-    }
-
-    to_sql_checked!();
 }
 
 fn message(error: &tokio_postgres::Error) -> String {

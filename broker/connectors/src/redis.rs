@@ -12,6 +12,7 @@ use broker_net::{Login, Trust};
 pub(crate) use command::RedisAction;
 use serde::{Deserialize, Serialize};
 pub(crate) use stream::RedisSource;
+use tokio::sync::watch;
 use utoipa::ToSchema;
 
 use crate::Error;
@@ -120,10 +121,30 @@ pub(crate) struct Redis {
     is_cluster: bool,
 }
 
+/// The connection that all actions share.
+pub(crate) struct SharedLink {
+    link: Link,
+    /// Whether a batch has timed out. Redis discards the commands that wait only when their connection closes.
+    is_stuck: watch::Sender<bool>,
+}
+
+impl SharedLink {
+    /// The result of `work`, or an error as soon as the connection is stuck, so that all its users release it.
+    async fn unless_stuck<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
+        let mut is_stuck = self.is_stuck.subscribe();
+        let stuck = async { _ = is_stuck.wait_for(|it| *it).await };
+        tokio::select! {
+            biased;
+            () = stuck => Err("the connection is closed after a request timed out".to_owned()),
+            result = work => Ok(result),
+        }
+    }
+}
+
 #[async_trait]
 impl Connector for Redis {
     type Settings = RedisSettings;
-    type Connection = Link;
+    type Connection = SharedLink;
 
     fn new(settings: RedisSettings) -> Result<Self, Error> {
         Ok(Self {
@@ -133,11 +154,14 @@ impl Connector for Redis {
         })
     }
 
-    async fn connect(&self, _: &Identity) -> Result<Link, String> {
-        self.dialer.open().await
+    async fn connect(&self, _: &Identity) -> Result<SharedLink, String> {
+        Ok(SharedLink {
+            link: self.dialer.open().await?,
+            is_stuck: watch::Sender::new(false),
+        })
     }
 
-    async fn check(&self, link: &Link) -> Result<(), String> {
-        link.check().await
+    async fn check(&self, shared: &SharedLink) -> Result<(), String> {
+        shared.unless_stuck(shared.link.check()).await?
     }
 }

@@ -151,10 +151,13 @@ impl Bridges {
         task.await.map_err(|error| error.to_string())?
     }
 
-    /// Stops all connectors, actions and sources without waiting. What was in flight stays in its buffer.
+    /// Stops all connectors, actions and sources. What was in flight is cancelled, and stays in its buffer.
     pub fn shutdown(&self) {
         let runtime = lock(&self.runtime).take();
         *lock(&self.running) = Running::default();
+        if runtime.is_some() {
+            crate::cancel::wait_before_exit();
+        }
         // The threads end with the process. Stopping them would cancel the tasks of a driver in any order,
         // and that of MongoDB panics if its connection pool goes while it ends its sessions.
         core::mem::forget(runtime);

@@ -6,7 +6,7 @@ mod statement;
 use broker_net::{Login, SqlServer, Trust};
 use core::num::NonZeroU8;
 
-pub(crate) use pool::Pool;
+pub(crate) use pool::{Lease, Pool};
 use serde::{Deserialize, Serialize};
 pub(crate) use statement::{Dialect, Statement};
 use utoipa::ToSchema;
@@ -33,6 +33,9 @@ pub(crate) struct SqlSettings {
     pub(crate) pool_size: NonZeroU8,
     #[serde(default)]
     pub(crate) ssl: Tls,
+    /// Whether the server's certificate must name its host. Default: `true`. Only `MySQL` supports `false`, which checks just
+    /// that `ssl.cacertfile` signed the certificate.
+    pub(crate) verify_hostname: Option<bool>,
 }
 
 /// The statement that runs for each message.

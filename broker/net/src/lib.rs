@@ -1,6 +1,7 @@
 //! Outgoing connections: TLS, HTTP and databases.
 //!
-//! This crate connects and logs in. Callers own requests, overall timeouts and retries.
+//! This crate connects and logs in. Callers own requests, overall timeouts and retries. A caller that gives up an SQL
+//! request closes its session with `close`, which ends the request on the server.
 //!
 //! Invariants:
 //!
@@ -25,5 +26,5 @@ mod trust;
 
 pub use describe::describe;
 pub use hold::{check_outbound, hold_outbound};
-pub use server::{Login, SqlServer};
+pub use server::{CANCEL_TIMEOUT, Login, SqlServer};
 pub use trust::{Trust, TrustError};

@@ -1,11 +1,15 @@
 //! Credentials, and the settings that SQL databases share.
 
 use core::fmt;
+use core::time::Duration;
 
 use broker_values::Secret;
 use zeroize::Zeroizing;
 
 use crate::Trust;
+
+/// How long a server may take to end a request that was given up. After that, it counts as unreachable.
+pub const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An SQL database server.
 #[derive(Clone, Debug)]

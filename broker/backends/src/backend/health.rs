@@ -50,7 +50,8 @@ impl Backend {
         locked(&self.shared.health).clone()
     }
 
-    /// Runs a health check on a new connection, and checks the columns of an SQL query. Blocks for up to the request timeout.
+    /// Runs a health check on a new connection, and checks the columns of an SQL query. Blocks for up to the request timeout,
+    /// and then until the server has ended the request.
     ///
     /// # Errors
     ///
@@ -63,6 +64,7 @@ impl Backend {
             let mut client = clients.map_err(transport_failure)?.remove(0);
             let probe = client.probe(settings.sql_query.as_ref());
             let result = tokio::time::timeout(settings.timeout, probe).await;
+            client.cancel().await;
             result.unwrap_or(Err(Failure::Timeout))
         });
         // Do not wait for a name lookup that hangs.

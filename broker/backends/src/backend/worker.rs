@@ -51,6 +51,8 @@ impl Shared {
     /// Serves the queue until the backend is dropped, and runs health checks while idle.
     async fn run_worker(self: Arc<Self>, mut client: Box<dyn BackendClient>) {
         loop {
+            // The caller has its answer by now. Waiting here keeps the server's sessions within the pool size.
+            client.cancel().await;
             allow_preemption();
             // One idle worker waits on the queue; the others wait for its lock.
             let next = {

@@ -5,9 +5,10 @@ use core::time::Duration;
 use async_trait::async_trait;
 use broker_access::{Answer, Request, Row};
 use broker_net::SqlServer;
+use broker_net::mysql::{Dialer, Session, options};
 use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable as _;
-use mysql_async::{Column, Conn, Error, Opts, Params, Value};
+use mysql_async::{Column, Error, Params, Value};
 
 use crate::client::Driver;
 use crate::failure::{Failure, wrong_protocol};
@@ -16,34 +17,34 @@ use crate::failure::{Failure, wrong_protocol};
 /// interrupted, statement must be prepared again, connection killed.
 const TRANSIENT: [u16; 7] = [1047, 1053, 1205, 1213, 1317, 1615, 1927];
 
-pub(crate) struct MySql(Opts);
+pub(crate) struct MySql(Dialer);
 
 impl MySql {
     pub(crate) fn new(server: &SqlServer, verify_hostname: bool) -> Self {
-        Self(broker_net::mysql::options(server, verify_hostname).into())
+        Self(Dialer::new(options(server, verify_hostname)))
     }
 }
 
 #[async_trait]
 impl Driver for MySql {
-    type Connection = Conn;
+    type Connection = Session;
 
-    async fn connect(&self) -> Result<Conn, Failure> {
-        let connected = Conn::new(self.0.clone()).await;
+    async fn connect(&self) -> Result<Session, Failure> {
+        let connected = self.0.open().await;
         // A failed login affects every client, so it counts as an outage.
         connected.map_err(|error| Failure::transport(&error))
     }
 
-    async fn ping(&self, connection: &mut Conn) -> Result<(), Failure> {
-        connection.ping().await.map_err(failure)
+    async fn ping(&self, session: &mut Session) -> Result<(), Failure> {
+        session.connection.ping().await.map_err(failure)
     }
 
     async fn columns(
         &self,
-        connection: &mut Conn,
+        session: &mut Session,
         statement: &str,
     ) -> Result<Option<Vec<String>>, Failure> {
-        let prepared = connection.prep(statement).await.map_err(failure)?;
+        let prepared = session.connection.prep(statement).await.map_err(failure)?;
         let columns = prepared.columns();
         let names: Vec<String> = columns
             .iter()
@@ -55,7 +56,7 @@ impl Driver for MySql {
 
     async fn execute(
         &self,
-        connection: &mut Conn,
+        session: &mut Session,
         request: &Request,
         _timeout: Duration,
     ) -> Result<Answer, Failure> {
@@ -70,7 +71,7 @@ impl Driver for MySql {
             0 => Params::Empty,
             _ => Params::Positional(values.collect()),
         };
-        let found = connection.exec(&*request.statement, values).await;
+        let found = session.connection.exec(&*request.statement, values).await;
         let found: Vec<mysql_async::Row> = found.map_err(failure)?;
         let rows = found.into_iter().map(|row| {
             let columns = row.columns();
@@ -82,6 +83,10 @@ impl Driver for MySql {
             Ok::<_, Failure>(named)
         });
         Ok(request.read(&rows.collect::<Result<Vec<_>, _>>()?)?)
+    }
+
+    async fn cancel(&self, session: Session) {
+        session.close().await;
     }
 }
 

@@ -119,6 +119,10 @@ impl Driver for PostgreSql {
         });
         Ok(request.read(&rows.collect::<Result<Vec<_>, _>>()?)?)
     }
+
+    async fn cancel(&self, connection: Connection) {
+        connection.session.close().await;
+    }
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]

@@ -3,8 +3,9 @@
 use std::hash::{BuildHasher as _, RandomState};
 
 use async_trait::async_trait;
+use mongodb::ClientSession;
 use mongodb::bson::oid::ObjectId;
-use mongodb::bson::{Bson, DateTime, Document, RawDocumentBuf};
+use mongodb::bson::{Bson, DateTime, Document, RawDocumentBuf, doc};
 use mongodb::error::ErrorKind;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -12,6 +13,7 @@ use shard_rules::Output;
 use utoipa::ToSchema;
 
 use super::{MongoDb, Session};
+use crate::cancel::{Cancel, Cancellations};
 use crate::contract::{Action, Batching, Failure, Settings};
 use crate::json_template::JsonTemplate;
 use crate::setting::Templated;
@@ -66,6 +68,7 @@ pub(crate) struct MongoDbAction {
     document: JsonTemplate,
     /// A random number, from which generated IDs count.
     first_id: u64,
+    cancellations: Cancellations,
 }
 
 impl MongoDbAction {
@@ -106,6 +109,7 @@ impl Action for MongoDbAction {
             collection,
             document: document.map_err(|error| Error::new("payload_template", error))?,
             first_id: RandomState::new().hash_one(0_u8),
+            cancellations: Cancellations::default(),
         })
     }
 
@@ -134,13 +138,19 @@ impl Action for MongoDbAction {
     }
 
     async fn send(&self, session: &Session, inserts: &[Insert]) -> Result<(), Failure> {
+        self.cancellations.wait().await;
+        let started = session.database.client().start_session();
+        let started = started.causal_consistency(false).await;
+        let started = started.map_err(|error| Failure::Retry(error.kind.to_string()))?;
+        let mut request = self.cancellations.guard(started);
         let mut results: Vec<Result<(), Failure>> = Vec::with_capacity(inserts.len());
         for run in inserts.chunk_by(|a, b| a.collection == b.collection) {
             let collection = session
                 .database
                 .collection::<RawDocumentBuf>(&run[0].collection);
             let documents: Vec<_> = run.iter().map(|insert| &insert.document).collect();
-            let inserted = collection.insert_many(documents).ordered(false).await;
+            let insert = collection.insert_many(documents).ordered(false);
+            let inserted = insert.session(&mut *request).await;
             let start = results.len();
             results.resize(start + run.len(), Ok(()));
             if let Err(error) = inserted
@@ -151,11 +161,22 @@ impl Action for MongoDbAction {
                 break;
             }
         }
+        request.finish();
         if results.iter().all(Result::is_ok) {
             Ok(())
         } else {
             Err(Failure::Each(results))
         }
+    }
+}
+
+/// The server does not end a write whose connection is closed. Any user may kill its own sessions.
+#[async_trait]
+impl Cancel for ClientSession {
+    async fn cancel(self) {
+        let admin = self.client().database("admin");
+        let command = doc! {"killSessions": [self.id().clone()]};
+        _ = admin.run_command(command).await;
     }
 }
 
@@ -231,7 +252,7 @@ fn bson(value: Value) -> Bson {
 
 #[cfg(test)]
 mod tests {
-    use mongodb::bson::{deserialize_from_document, doc};
+    use mongodb::bson::deserialize_from_document;
     use serde_json::json;
 
     use super::*;

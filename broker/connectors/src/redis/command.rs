@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use shard_rules::Output;
 use utoipa::ToSchema;
 
-use super::Redis;
+use super::{Redis, SharedLink};
 use crate::contract::{Action, Batching, Failure, Settings};
 use crate::setting::Templated;
 use crate::skeleton::is_constant;
@@ -136,7 +136,18 @@ impl Action for RedisAction {
         Ok(command)
     }
 
-    async fn send(&self, link: &Link, commands: &[Cmd]) -> Result<(), Failure> {
+    async fn send(&self, shared: &SharedLink, commands: &[Cmd]) -> Result<(), Failure> {
+        let result = shared.unless_stuck(self.execute(&shared.link, commands));
+        result.await.map_err(Failure::Retry)?
+    }
+
+    fn timed_out(&self, shared: &SharedLink) {
+        shared.is_stuck.send_replace(true);
+    }
+}
+
+impl RedisAction {
+    async fn execute(&self, link: &Link, commands: &[Cmd]) -> Result<(), Failure> {
         let mut results = Vec::with_capacity(commands.len());
         if let Link::Server { connection, .. } = link {
             // Without this, each retry would run the commands again while a replica is missing.
@@ -173,9 +184,7 @@ impl Action for RedisAction {
             Err(Failure::Each(results))
         }
     }
-}
 
-impl RedisAction {
     /// Checks that the server is still the master, and that enough replicas have all earlier writes.
     async fn check_replication(&self, link: &Link) -> Result<(), String> {
         link.check_master()?;

@@ -103,7 +103,13 @@ impl Reload {
         let has_tenant_key = values
             .iter()
             .any(|it| it.path.starts_with("api.keys.") && it.text.contains(r#""tenant":"#));
+        let has_verify_hostname = values.iter().any(|it| {
+            it.path.starts_with("connectors")
+                && (it.path.ends_with(".verify_hostname")
+                    || it.text.contains(r#""verify_hostname""#))
+        });
         let new_values = [
+            has_verify_hostname.then_some(("verify_hostname", FeatureLevel::SQL_VERIFY_HOSTNAME)),
             has_tenant_key.then_some(("tenant", FeatureLevel::TENANT_KEYS)),
             has_auto_overflow.then_some(("overflow = auto", FeatureLevel::AUTO_OVERFLOW)),
             has_auto_no_match.then_some(("no_match = auto", FeatureLevel::AUTO_NO_MATCH)),
