@@ -41,6 +41,9 @@ impl FeatureLevel {
     /// API keys and enrolled devices may belong to a tenant.
     pub const TENANT_KEYS: Self = Self(4);
 
+    /// Nodes send each other the entries of their audit logs.
+    pub const AUDIT_COPIES: Self = Self(4);
+
     /// The highest level that this version supports.
     pub const LATEST: Self = Self(4);
 

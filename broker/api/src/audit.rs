@@ -1,54 +1,55 @@
-//! The audit log: API changes and client denials, in files of bounded size.
+//! The audit log: who did what through the API, and which clients were denied.
+//!
+//! Each node records the requests that it receives, and keeps a copy of every other node's entries. So a query reads only local files.
 
 mod denial;
+mod replication;
+mod store;
+mod writer;
 
 use core::cmp::Reverse;
+use core::iter::Peekable;
+use core::time::Duration;
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
-use broker_control::BrokerHandle;
-use serde::de::DeserializeOwned;
+use broker_control::{BrokerHandle, locked};
+use broker_integration::Integration;
 use serde::{Deserialize, Serialize};
 use store_model::UnixMillis;
-use tokio::sync::{Mutex, mpsc};
-use tracing::warn;
+use tokio::sync::{Mutex as AsyncMutex, mpsc, oneshot, watch};
 use utoipa::{IntoParams, ToSchema};
 
-use denial::Denial;
+use self::denial::Denial;
+use self::replication::Replicator;
+pub(crate) use self::replication::{Batch, COPY_BYTES_MAX, COPY_PATH};
+pub(crate) use self::store::Log;
+use self::store::{Heads, Line, OWN, Store};
+use self::writer::{Pending, QUEUE_MAX, Writer};
+use crate::request::{Cursor, PageMeta, PageSpec, Problem, run_blocking, time};
 
-use crate::auth::Role;
-use crate::request::{LogFiles, Problem, time};
+/// How long a response waits for its entry to be written and copied.
+const COPY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Size limit of the change log and of the denial log, about 30,000 changes. Full: the oldest entries are dropped.
-const BYTES_MAX: u64 = 8 << 20;
-
-/// Size limit of the separate log for other roles, whose requests therefore can't evict an administrator's changes.
-const OTHERS_BYTES_MAX: u64 = 1 << 20;
-
-/// Bytes per read.
-const CHUNK_BYTES: usize = 1 << 20;
-
-/// Capacity of the write queue. Full: the next request waits.
-const QUEUE_MAX: usize = 256;
-
-/// An attempted change
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
+/// An attempted request to the API
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 pub(crate) struct AuditEntry {
-    /// Name of the API key or user
+    /// Name of the API key or user; empty for a login with an unknown name
     pub(crate) source: String,
     /// IP address of the caller
     pub(crate) source_ip: String,
     pub(crate) http_method: String,
     /// The request path and query string
     pub(crate) http_request: String,
-    /// The subjects of the change: configuration keys, clients, users, bans with their reasons, or rules. Never configuration values or
-    /// passwords
+    /// The subjects of the request: configuration keys, clients, users, bans with their reasons, rules or topics. Never configuration
+    /// values, passwords or payloads
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) names: Vec<String>,
     /// Number of further subjects that are not listed
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) more_names: u64,
+    /// 499 if the caller disconnected before the response
     pub(crate) http_status_code: u16,
     /// `success` or `failure`
     pub(crate) operation_result: String,
@@ -65,131 +66,203 @@ const fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
+/// The store, if there is a data directory.
+#[derive(Clone, Debug)]
+struct SharedStore(Option<Arc<Mutex<Store>>>);
+
+impl SharedStore {
+    /// Runs `task` on a blocking thread. Without a store, the result is the default.
+    async fn with<T: Default + Send + 'static>(
+        &self,
+        task: impl FnOnce(&mut Store) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let Some(store) = self.0.clone() else {
+            return Ok(T::default());
+        };
+        tokio::task::spawn_blocking(move || task(&mut locked(&store))).await?
+    }
+}
+
 /// A handle to the audit log.
 #[derive(Clone, Debug)]
 pub(crate) struct Audit {
-    /// `None` without a data directory: changes then appear only in the broker's log.
-    files: Option<AuditFiles>,
-    entries: mpsc::Sender<(Role, AuditEntry)>,
-    /// Serializes queries, because each loads the whole log into memory.
-    pub(crate) reading: Arc<Mutex<()>>,
-}
-
-#[derive(Clone, Debug)]
-struct AuditFiles {
-    administrators: LogFiles,
-    others: LogFiles,
-    /// Separate from changes, so that a flood of denials can't evict them.
-    denials: LogFiles,
-}
-
-impl AuditFiles {
-    fn new(folder: &Path) -> Self {
-        Self {
-            administrators: LogFiles::new(folder, "audit", BYTES_MAX),
-            others: LogFiles::new(folder, "audit-others", OTHERS_BYTES_MAX),
-            denials: LogFiles::new(folder, "denials", BYTES_MAX),
-        }
-    }
-
-    const fn for_role(&self, role: Role) -> &LogFiles {
-        match role {
-            Role::Administrator => &self.administrators,
-            Role::Publisher | Role::Viewer => &self.others,
-        }
-    }
+    store: SharedStore,
+    queue: mpsc::Sender<Pending>,
+    /// See [`Replicator::copied`].
+    copied: watch::Receiver<u64>,
+    /// Serializes queries, because each opens all files.
+    reading: Arc<AsyncMutex<()>>,
 }
 
 impl Audit {
-    /// Opens the log in `folder` and spawns its writers on the current runtime.
-    pub(crate) fn open(folder: Option<&Path>, broker: &BrokerHandle) -> Self {
-        let files = folder.map(AuditFiles::new);
-        if let Some(files) = &files {
-            tokio::spawn(denial::write(files.denials.clone(), broker.denials()));
-        }
-        let (entries, queue) = mpsc::channel(QUEUE_MAX);
-        tokio::spawn(write(files.clone(), queue));
+    /// Opens the log in `folder` and spawns its tasks on the current runtime.
+    pub(crate) fn open(
+        folder: Option<&Path>,
+        broker: &BrokerHandle,
+        integration: &Integration,
+    ) -> Self {
+        let store = folder.map(|folder| Store::open(folder, broker.node().name));
+        let store = SharedStore(store.map(|store| Arc::new(Mutex::new(store))));
+        let (queue, pending) = mpsc::channel(QUEUE_MAX);
+        let writer = Writer {
+            broker: broker.clone(),
+            integration: integration.clone(),
+            store: store.clone(),
+            written: watch::Sender::new(0),
+        };
+        let replicator = Replicator {
+            broker: broker.clone(),
+            store: store.clone(),
+            written: writer.written.subscribe(),
+            copied: watch::Sender::new(0),
+        };
+        let copied = replicator.copied.subscribe();
+        tokio::spawn(writer.run(pending));
+        tokio::spawn(replicator.run());
+        tokio::spawn(denial::forward(broker.denials(), queue.clone()));
         Self {
-            files,
-            entries,
+            store,
+            queue,
+            copied,
             reading: Arc::default(),
         }
     }
 
-    /// Queues an entry for the log of the caller's role.
-    pub(crate) async fn record(&self, role: Role, entry: AuditEntry) {
+    /// Records an entry. Unless it is about a message, this returns when another node has it too, or after [`COPY_TIMEOUT`].
+    pub(crate) async fn record(&self, log: Log, entry: AuditEntry) {
+        let waits = !matches!(log.kind(), Kind::Publish | Kind::Command);
+        let (done, written) = waits.then(oneshot::channel).unzip();
+        let entry = AuditRecord::Change(entry);
         // Fails only at shutdown.
-        _ = self.entries.send((role, entry)).await;
+        _ = self.queue.send(Pending { log, entry, done }).await;
+        if let Some(written) = written {
+            let mut copied = self.copied.clone();
+            let is_copied = async {
+                let sequence = written.await.unwrap_or(0);
+                copied.wait_for(|copied| *copied >= sequence).await.is_ok()
+            };
+            _ = tokio::time::timeout(COPY_TIMEOUT, is_copied).await;
+        }
     }
 
-    /// The entries that match `query`, newest first.
-    pub(crate) async fn read(&self, query: AuditQuery) -> Result<Vec<AuditRecord>, Problem> {
-        let time_range = query.time_range()?;
-        let Some(files) = self.files.clone() else {
-            return Ok(Vec::new());
-        };
-        let read = tokio::task::spawn_blocking(move || {
-            let mut all = Vec::new();
-            if query.can_match(Kind::Change) {
-                let mut changes = read(&files.others)?;
-                changes.extend(read(&files.administrators)?);
-                all.extend(changes.into_iter().map(AuditRecord::Change));
+    /// Stores a batch from another node, if any, and returns how far this node's copies reach.
+    pub(crate) async fn copy(&self, batch: Option<Batch>) -> Result<Heads, Problem> {
+        let is_id = |text: &str| hex::decode(text).is_ok_and(|id| id.len() == 16);
+        if batch.as_ref().is_some_and(|it| !is_id(&it.origin)) {
+            return Err(Problem::bad_request("`origin` is not a node ID"));
+        }
+        let copied = self.store.with(move |store| {
+            if let Some(batch) = batch {
+                store.copy((&batch.origin, batch.log), batch.after, &batch.lines)?;
             }
-            if query.can_match(Kind::Denial) {
-                all.extend(read(&files.denials)?.into_iter().map(AuditRecord::Denial));
-            }
-            all.retain(|entry| query.matches(entry, time_range));
-            all.sort_by_key(|entry| Reverse(entry.created_at()));
-            Ok::<_, io::Error>(all)
+            Ok(store.heads.clone())
         });
-        Ok(read.await.map_err(io::Error::other)??)
+        Ok(copied.await?)
+    }
+
+    /// A page of the entries that match `query`, the newest first: of all nodes, unless `is_own_only`.
+    pub(crate) async fn read(
+        &self,
+        query: AuditQuery,
+        is_own_only: bool,
+    ) -> Result<(Vec<AuditRow>, PageMeta), Problem> {
+        let paging = PageSpec::<Cursor>::new(None, query.page, query.limit)?;
+        let (time_range, query) = (query.time_range()?, Arc::new(query));
+        let _reading = self.reading.lock().await;
+        let filter = Arc::clone(&query);
+        let logs = self.store.with(move |store| {
+            let mut logs = Vec::new();
+            let origins = store.heads.iter();
+            for (origin, heads) in origins.filter(|(origin, _)| !is_own_only || *origin == OWN) {
+                for log in heads.keys().filter(|log| filter.can_match(log.kind())) {
+                    logs.push((*log, store.newest(origin, *log)?.peekable()));
+                }
+            }
+            Ok(logs)
+        });
+        let mut logs = logs.await?;
+        run_blocking(move || {
+            let (mut rows, mut count) = (Vec::new(), 0);
+            while count <= paging.skip as usize + paging.limit
+                && let Some((log, line)) = take_newest(&mut logs)
+            {
+                let line = line?;
+                if query.matches(&line.entry, time_range) {
+                    count += 1;
+                    if count > paging.skip as usize && rows.len() < paging.limit {
+                        rows.push(AuditRow::new(log, line));
+                    }
+                }
+            }
+            // A summary of denials is recorded some time after the last of them.
+            rows.sort_by_key(|row| Reverse(row.entry.created_at()));
+            let mut meta = paging.counted(count);
+            meta.count = meta.count.filter(|_| take_newest(&mut logs).is_none());
+            Ok((rows, meta))
+        })
+        .await
     }
 }
 
-async fn write(files: Option<AuditFiles>, mut queue: mpsc::Receiver<(Role, AuditEntry)>) {
-    while let Some((role, entry)) = queue.recv().await {
-        let Some(files) = &files else { continue };
-        if let Err(error) = files.for_role(role).record(&entry).await {
-            warn!(code = "audit_not_written", %error, "Could not write a change to the audit log; it appears only in the broker's log");
-        }
-    }
-}
-
-fn read<T: DeserializeOwned>(files: &LogFiles) -> io::Result<Vec<T>> {
-    let mut bytes = Vec::new();
-    loop {
-        let part = files.read(bytes.len() as u64, CHUNK_BYTES)?;
-        if part.is_empty() {
-            break;
-        }
-        bytes.extend(part);
-    }
-    // Skip partly written lines.
-    let lines = bytes.split(|byte| *byte == b'\n').rev();
-    Ok(lines
-        .filter_map(|line| serde_json::from_slice(line).ok())
-        .collect())
+/// Takes the newest line of all `logs`, or the first error.
+fn take_newest(
+    logs: &mut [(Log, Peekable<impl Iterator<Item = io::Result<Line>>>)],
+) -> Option<(Log, io::Result<Line>)> {
+    let next = logs.iter_mut().filter_map(|(log, lines)| {
+        let sequence = lines.peek()?.as_ref().map_or(u64::MAX, |it| it.sequence);
+        Some((sequence, *log, lines))
+    });
+    let (_, log, lines) = next.max_by_key(|(sequence, ..)| *sequence)?;
+    Some((log, lines.next()?))
 }
 
 /// The kind of an audit log entry
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, ToSchema)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum Kind {
     Change,
     Denial,
+    Login,
+    Publish,
+    Command,
+    Export,
 }
 
-/// An attempted change, or a denial of a client's request
+/// An entry of the audit log
 #[derive(Serialize, ToSchema)]
+pub(crate) struct AuditRow {
+    #[schema(inline)]
+    kind: Kind,
+    /// The node that recorded it
+    node: String,
+    #[serde(flatten)]
+    entry: AuditRecord,
+    /// `created_at` in RFC 3339
+    time: String,
+}
+
+impl AuditRow {
+    fn new(log: Log, line: Line) -> Self {
+        Self {
+            kind: log.kind(),
+            node: line.node,
+            time: time::text(UnixMillis(line.entry.created_at())),
+            entry: line.entry,
+        }
+    }
+}
+
+/// An attempted request to the API, or a denial of a client's request
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
 #[serde(untagged)]
 #[schema(as = Remembered)]
-pub(crate) enum AuditRecord {
+enum AuditRecord {
     Change(AuditEntry),
     Denial(Denial),
 }
 
 impl AuditRecord {
-    pub(crate) const fn created_at(&self) -> u64 {
+    const fn created_at(&self) -> u64 {
         match self {
             Self::Change(change) => change.created_at,
             Self::Denial(denial) => denial.created_at,
@@ -204,16 +277,16 @@ impl AuditRecord {
 pub(crate) struct AuditQuery {
     /// Page number, from 1
     #[param(minimum = 1)]
-    pub(crate) page: Option<u32>,
+    page: Option<u32>,
     /// Rows per page
     #[param(minimum = 1, maximum = 10_000, default = 100)]
-    pub(crate) limit: Option<usize>,
-    /// Only changes, or only denials
+    limit: Option<usize>,
+    /// Only entries of this kind
     #[param(inline)]
     kind: Option<Kind>,
     /// Denials of this client
     clientid: Option<String>,
-    /// Changes by the API key or user with this name
+    /// Requests of the API key or user with this name
     source: Option<String>,
     /// Such as `DELETE`
     http_method: Option<String>,
@@ -239,13 +312,14 @@ impl AuditQuery {
 
     /// Whether the filters can match entries of this kind.
     fn can_match(&self, kind: Kind) -> bool {
-        let about_changes = self.source.is_some()
+        let about_requests = self.source.is_some()
             || self.http_method.is_some()
             || self.http_request.is_some()
             || self.operation_result.is_some();
-        let is_possible = match kind {
-            Kind::Change => self.clientid.is_none(),
-            Kind::Denial => !about_changes,
+        let is_possible = if kind == Kind::Denial {
+            !about_requests
+        } else {
+            self.clientid.is_none()
         };
         is_possible && self.kind.is_none_or(|expected| expected == kind)
     }

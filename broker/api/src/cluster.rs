@@ -27,7 +27,7 @@ use utoipa::openapi::Required;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 
 use self::call::{Call, RESPONSE_BYTES_MAX, Target};
-pub(crate) use self::call::{Query, caller};
+pub(crate) use self::call::{Query, caller, has_caller};
 pub(crate) use self::claims::Claims;
 pub(crate) use self::merge::Merge;
 pub(crate) use self::routing::FanOut;

@@ -1,5 +1,6 @@
 //! Authentication, authorization, rate limiting and auditing of API requests.
 
+mod recording;
 mod revocation;
 mod tenancy;
 
@@ -10,7 +11,6 @@ use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, FromRequestParts, MatchedPath, Request, State};
 use axum::http::request::Parts;
-use axum::http::uri::PathAndQuery;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -18,22 +18,19 @@ use broker_control::{Authenticated, BrokerHandle, FromNode};
 use broker_integration::Integration;
 use ipnet::IpNet;
 use shard_session::Rate;
-use tokio::time::Instant;
 use tracing::info;
 
+use self::recording::Recording;
 pub(crate) use self::revocation::enforce_revocation;
 pub(crate) use self::tenancy::{describe_tenant, select_tenant};
-use crate::audit::{Audit, AuditEntry};
+use crate::audit::Audit;
 use crate::auth::{
     Caller, GENERATED_SECRET_LENGTH, KeyRing, LiveConfig, Lockout, RateLimiter, Tokens, WatchSlots,
     basic_credentials,
 };
 use crate::cluster;
-use crate::operation::{Access, Declaration, Declarations};
-use crate::request::{AuditNames, ErrorCode, Problem, Subjects, time};
-
-/// Length at which an audited path and query are truncated, so that a few requests can't evict all other entries.
-const PATH_BYTES_MAX: usize = 1024;
+use crate::operation::{Access, AuditedRequests, Declaration, Declarations};
+use crate::request::{ErrorCode, Problem, time};
 
 /// The settings and shared state of the API.
 #[derive(Clone, Debug)]
@@ -103,7 +100,7 @@ impl ApiAuth {
     /// Opens the audit log on the current runtime.
     pub(crate) fn new(broker: BrokerHandle, settings: &ApiSettings) -> Self {
         Self {
-            audit: Audit::open(settings.data_dir.as_deref(), &broker),
+            audit: Audit::open(settings.data_dir.as_deref(), &broker, &settings.integration),
             broker,
             keys: settings.keys.clone(),
             live: settings.live.clone(),
@@ -212,7 +209,7 @@ pub(crate) async fn authenticate_request(
         return next.run(request).await;
     }
     if auth.is_open(declared.access, address, &request) {
-        return next.run(request).await;
+        return run_open(&auth, declared, address, request, next).await;
     }
     if let Some(caller) = cluster::caller(&request) {
         // The forwarding node rate-limits and audits the request, but it may have missed a revocation.
@@ -247,7 +244,31 @@ pub(crate) async fn authenticate_request(
     if !declared.is_audited(request.method()) {
         return run_authorized(&caller, declared, request, next).await;
     }
-    run_detached(run_audited(auth, caller, address, declared, request, next)).await
+    let recording = Recording::start(&auth.audit, declared.audited, &mut request, address);
+    if !recording.is_change() {
+        let response = run_authorized(&caller, declared, request, next).await;
+        return recording.finish(response).await;
+    }
+    run_detached(async move {
+        let response = run_change(&auth, &caller, declared, request, next).await;
+        recording.finish(response).await
+    })
+    .await
+}
+
+/// Runs a request that needs no credentials, and records it if it is a login.
+async fn run_open(
+    auth: &ApiAuth,
+    declared: Declaration,
+    address: Option<IpAddr>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    if declared.audited != AuditedRequests::Logins {
+        return next.run(request).await;
+    }
+    let recording = Recording::start(&auth.audit, declared.audited, &mut request, address);
+    recording.finish(next.run(request).await).await
 }
 
 /// Runs a request in its own task, so that a disconnect does not cancel it.
@@ -286,54 +307,25 @@ async fn run_authorized(
     }
 }
 
-/// Like [`run_authorized`], and records the request in the audit log.
-async fn run_audited(
-    auth: ApiAuth,
-    caller: Caller,
-    address: Option<IpAddr>,
+/// Like [`run_authorized`], for a change. Logs it, and waits for its effects on restores and connected clients.
+async fn run_change(
+    auth: &ApiAuth,
+    caller: &Caller,
     declared: Declaration,
-    mut request: Request,
+    request: Request,
     next: Next,
 ) -> Response {
-    let started = Instant::now();
     let path = request.extensions().get::<MatchedPath>().cloned();
     let path = path.as_ref().map_or("", MatchedPath::as_str);
     let method = request.method().clone();
-    let subjects = Subjects::default();
-    request.extensions_mut().insert(subjects.clone());
-    let target = request.uri().path_and_query();
-    let target = target.map_or("", PathAndQuery::as_str);
-    let target = target[..target.floor_char_boundary(PATH_BYTES_MAX)].to_owned();
-    let response = run_authorized(&caller, declared, request, next).await;
+    let is_dry_run = matches!(request.uri().query(), Some(it) if it.contains("dry_run=true"));
+    let response = run_authorized(caller, declared, request, next).await;
     let (key, status) = (&caller.name, response.status());
-    if status.is_success() && declared.changes_database && !target.contains("dry_run=true") {
+    if status.is_success() && declared.changes_database && !is_dry_run {
         auth.broker.hold_restore().await;
         auth.broker.until_users_revoked().await;
     }
     info!(code = "api_change", key, %method, path, status = status.as_u16(), "Change requested through the API");
-    let result = if status.is_success() || status.is_informational() {
-        "success"
-    } else {
-        "failure"
-    };
-    let AuditNames {
-        all: names,
-        more: more_names,
-        ..
-    } = subjects.take();
-    let entry = AuditEntry {
-        source: caller.name.clone().into(),
-        source_ip: address.map_or_else(String::new, |address| address.to_string()),
-        http_method: method.to_string(),
-        http_request: target,
-        names,
-        more_names,
-        http_status_code: status.as_u16(),
-        operation_result: result.to_owned(),
-        duration_ms: u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX),
-        created_at: time::now().0,
-    };
-    auth.audit.record(caller.role, entry).await;
     response
 }
 

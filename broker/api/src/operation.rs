@@ -91,8 +91,12 @@ impl Declaration {
     pub(crate) fn is_audited(&self, method: &Method) -> bool {
         match self.audited {
             AuditedRequests::UnlessSafe => !method.is_safe(),
-            AuditedRequests::Always => true,
             AuditedRequests::Never => false,
+            AuditedRequests::Always
+            | AuditedRequests::Logins
+            | AuditedRequests::Publishes
+            | AuditedRequests::Commands
+            | AuditedRequests::Exports => true,
         }
     }
 }
@@ -141,11 +145,17 @@ pub(crate) enum Precondition {
     Handler,
 }
 
-/// Which requests are recorded in the audit log. The others are cancelled when the caller disconnects.
+/// Which requests are recorded in the audit log, and as which kind. All but changes are cancelled when the caller disconnects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AuditedRequests {
-    /// All but those with a safe method, such as GET.
+    /// As changes: all but those with a safe method, such as GET.
     UnlessSafe,
+    /// As changes.
     Always,
     Never,
+    /// The handler names the user with [`Subjects::attribute_to`](crate::request::Subjects::attribute_to).
+    Logins,
+    Publishes,
+    Commands,
+    Exports,
 }

@@ -19,6 +19,7 @@ use tokio::task::AbortHandle;
 use wire_message::{Seed, ShardId};
 
 pub(crate) use self::rule_sets::RuleSets;
+use crate::audit::AuditEvents;
 use crate::blocking;
 use crate::buffer::{Buffers, DEFERRED_PREFIX};
 use crate::catalog::{Compiler, schema_error};
@@ -41,6 +42,7 @@ pub(crate) struct Shared {
     pub(crate) removals: Removals,
     bridges: Bridges,
     pub(crate) dry_runs: DryRuns,
+    pub(crate) audit: AuditEvents,
     pub(crate) broker: OnceLock<BrokerHandle>,
     /// The workers of deferred rules (those that call jq) by buffer name. Locked while the shards are updated, so that the latest set wins.
     deferred: tokio::sync::Mutex<BTreeMap<String, AbortHandle>>,
@@ -97,6 +99,7 @@ impl Integration {
                 buffers,
                 removals: Removals::default(),
                 dry_runs: DryRuns::default(),
+                audit: AuditEvents::default(),
                 broker: OnceLock::new(),
                 deferred: tokio::sync::Mutex::default(),
                 purges: Mutex::default(),

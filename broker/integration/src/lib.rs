@@ -12,6 +12,7 @@
     reason = "reads the wall clock for rules that run beside the shards"
 )]
 
+mod audit;
 mod bridge_metrics;
 mod buffer;
 mod catalog;

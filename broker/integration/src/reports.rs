@@ -35,6 +35,7 @@ pub(crate) fn start(shared: &Arc<Shared>, broker: &BrokerHandle) {
         Arc::clone(shared),
         broker.alarm_changes(),
     ));
+    tokio::spawn(crate::audit::run_rules(Arc::clone(shared)));
     tokio::spawn(crate::dead_letters::enforce_bounds(Arc::clone(shared)));
     tokio::spawn(sample(Arc::clone(shared)));
 }

@@ -1,4 +1,4 @@
-//! Running rules outside the shards: on sources, on alarms, on their dead letters, and where they call `jq`.
+//! Running rules outside the shards: on sources, on alarms, on audit entries, on their dead letters, and where they call `jq`.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -25,6 +25,8 @@ const RETRY: Duration = Duration::from_millis(200);
 /// The input of a worker.
 pub(crate) enum Input {
     Alarm(Alarm),
+    /// An entry of the audit log, as JSON.
+    Audit(String),
     /// An event on which one rule has failed.
     DeadLetter(Entry),
     /// An event that a shard recorded for one rule.
@@ -41,6 +43,7 @@ impl Input {
                 set.selecting(EventKind::AlarmActivated).into()
             }
             Self::Alarm(_) => set.selecting(EventKind::AlarmDeactivated).into(),
+            Self::Audit(_) => set.selecting(EventKind::Audit).into(),
             Self::DeadLetter(recorded) | Self::Deferred(recorded) => {
                 let numbered = (0..).zip(set.entries());
                 numbered
@@ -79,6 +82,7 @@ impl Input {
                 };
                 act(&event, "", Lineage::default())
             }
+            Self::Audit(details) => act(&Event::Audit { details }, "", Lineage::default()),
             Self::DeadLetter(entry) => {
                 let FailedInput { lineage, event, .. } = self.failed().unwrap_or_default();
                 let event = Event::Recorded { columns: event };
@@ -122,6 +126,7 @@ impl Input {
 #[derive(Clone)]
 pub(crate) enum Stream {
     Alarms,
+    Audit,
     /// The buffer or the dead letters of the rule with this ID.
     Rule(Arc<str>),
     Source(Arc<str>),
@@ -131,7 +136,7 @@ impl Stream {
     /// Whether an enabled rule takes its inputs. Otherwise they wait.
     pub(crate) fn has_reader(&self, set: &RuleSet) -> bool {
         match self {
-            Self::Alarms => true,
+            Self::Alarms | Self::Audit => true,
             Self::Rule(id) => set.entries().iter().any(|entry| entry.id == *id),
             Self::Source(source) => readers(set, source)
                 .any(|number| !matches!(set.entries()[number as usize].mode, RuleMode::Sampled)),
@@ -141,7 +146,7 @@ impl Stream {
     /// The name of its buffer or source.
     fn name(&self) -> String {
         match self {
-            Self::Alarms => String::new(),
+            Self::Alarms | Self::Audit => String::new(),
             Self::Rule(id) => deferred_buffer(id),
             Self::Source(source) => source.to_string(),
         }
@@ -181,7 +186,7 @@ impl Worker {
         // A rule that republishes to itself must not wait for the buffer that it empties.
         let own = match &self.stream {
             Stream::Rule(id) => deferred_buffer(id),
-            Stream::Alarms | Stream::Source(_) => String::new(),
+            Stream::Alarms | Stream::Audit | Stream::Source(_) => String::new(),
         };
         let set = &*sets.workers;
         for _ in 0..WORKER_BATCH_MAX {

@@ -143,7 +143,8 @@ pub(crate) fn filters(texts: &[String]) -> Result<Vec<TopicFilter>, String> {
 }
 
 fn event(name: &str) -> Result<EventKind, String> {
-    let kinds = || EventKind::ALL.iter().filter(|it| !it.topics().is_empty());
+    let has_hook = |kind: &&EventKind| !kind.topics().is_empty() && **kind != EventKind::Audit;
+    let kinds = || EventKind::ALL.iter().filter(has_hook);
     let found = kinds().find(|kind| kind.name() == name);
     found.copied().ok_or_else(|| {
         let names: Vec<_> = kinds().map(|kind| kind.name()).collect();

@@ -180,7 +180,7 @@ fn an_event_is_recorded_as_version_1() {
 fn the_kinds_of_recorded_events_keep_their_numbers() {
     let version_1 = "Publish Delivered Acked Dropped DeliveryDropped Connected Disconnected \
         Connack Ping Authentication Authorization Subscribed Unsubscribed ValidationFailed \
-        TransformationFailed AlarmActivated AlarmDeactivated Source";
+        TransformationFailed AlarmActivated AlarmDeactivated Source Audit";
     for (number, name) in (0..).zip(version_1.split(' ')) {
         let columns = &[1, number];
         assert_eq!(format!("{:?}", Event::Recorded { columns }.kind()), name);

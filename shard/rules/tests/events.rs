@@ -62,14 +62,14 @@ fn an_invalid_filter_is_refused_at_its_position() {
 }
 
 #[test]
-fn sixteen_events_have_a_current_name_and_thirteen_an_old_one() {
+fn seventeen_events_have_a_current_name_and_thirteen_an_old_one() {
     let count = |at| {
         EventKind::ALL
             .iter()
             .filter(|kind| kind.topics().len() > at)
             .count()
     };
-    assert_eq!((count(0), count(1)), (16, 13));
+    assert_eq!((count(0), count(1)), (17, 13));
     for &kind in EventKind::ALL {
         for topic in kind.topics() {
             assert_eq!(kinds(topic), [kind]);
@@ -79,7 +79,7 @@ fn sixteen_events_have_a_current_name_and_thirteen_an_old_one() {
 
 #[test]
 fn wildcards_match_the_current_names_of_events() {
-    assert_eq!(kinds("$events/#").len(), 16);
+    assert_eq!(kinds("$events/#").len(), 17);
     let session = [EventKind::Subscribed, EventKind::Unsubscribed];
     assert_eq!(kinds("$events/session/+"), session);
     assert_eq!(kinds("#"), [EventKind::Publish]);

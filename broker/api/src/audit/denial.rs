@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use broker_control::DenialEvent;
 use serde::{Deserialize, Serialize};
-use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
-use tracing::warn;
+use tokio::sync::{broadcast, mpsc};
 use utoipa::ToSchema;
 
-use crate::request::LogFiles;
+use super::writer::Pending;
+use super::{AuditRecord, Log};
 
 /// A denial of a client's request, possibly repeated
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize, ToSchema)]
@@ -66,8 +66,11 @@ impl From<&DenialEvent> for Denial {
     }
 }
 
-/// Appends each denial to the log until the channel closes.
-pub(super) async fn write(files: LogFiles, mut events: broadcast::Receiver<Arc<DenialEvent>>) {
+/// Queues each denial for the log until the channel closes.
+pub(super) async fn forward(
+    mut events: broadcast::Receiver<Arc<DenialEvent>>,
+    queue: mpsc::Sender<Pending>,
+) {
     loop {
         let event = match events.recv().await {
             Ok(event) => event,
@@ -75,8 +78,12 @@ pub(super) async fn write(files: LogFiles, mut events: broadcast::Receiver<Arc<D
             Err(RecvError::Lagged(_)) => continue,
             Err(RecvError::Closed) => return,
         };
-        if let Err(error) = files.record(&Denial::from(&*event)).await {
-            warn!(code = "denial_not_written", %error, "Could not write a denial to the audit log; it appears only in the broker's log");
-        }
+        let pending = Pending {
+            log: Log::Denials,
+            entry: AuditRecord::Denial(Denial::from(&*event)),
+            done: None,
+        };
+        // Fails only at shutdown.
+        _ = queue.send(pending).await;
     }
 }

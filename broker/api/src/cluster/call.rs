@@ -65,6 +65,11 @@ pub(crate) fn caller(request: &Request) -> Option<Caller> {
     Some(caller)
 }
 
+/// Whether another node has forwarded the request for a caller, instead of sending it on its own behalf.
+pub(crate) fn has_caller(request: &Request) -> bool {
+    request.headers().contains_key(CALLER)
+}
+
 /// Adds the headers that [`caller`] reads.
 pub(super) fn write_caller(caller: Option<&Caller>, headers: &mut HeaderMap) -> Result<(), String> {
     let fields = caller.map(|caller| {

@@ -106,6 +106,13 @@ impl Routes {
         self
     }
 
+    /// Adds a POST route that only nodes call, which is not in the `OpenAPI` document.
+    pub(crate) fn between_nodes(mut self, path: &str, post: Handlers, with: Declaration) -> Self {
+        self.declare(Method::POST, path, with);
+        self.router = self.router.route(path, post);
+        self
+    }
+
     pub(crate) fn merge(mut self, other: Self) -> Self {
         self.router = self.router.merge(other.router);
         self.declarations.merge(other.declarations);

@@ -5,7 +5,8 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use serde::Serialize;
+/// Bytes per read of [`NewestLines`].
+const CHUNK_BYTES: u64 = 16 << 10;
 
 /// The paths and size limit of a rotating log.
 #[derive(Clone, Debug)]
@@ -42,13 +43,18 @@ impl LogFiles {
             .inspect_err(|_| _ = file.set_len(length))
     }
 
-    /// Appends an entry as a line of JSON, on a blocking thread.
-    pub(crate) async fn record(&self, entry: &(impl Serialize + Sync)) -> io::Result<()> {
-        let mut line = serde_json::to_vec(entry).unwrap_or_default();
-        line.push(b'\n');
-        let files = self.clone();
-        let written = tokio::task::spawn_blocking(move || files.append(&line));
-        written.await.unwrap_or(Ok(()))
+    /// The present lines, the newest first and without their line breaks. Must not be called during an append.
+    pub(crate) fn newest_lines(&self) -> io::Result<NewestLines> {
+        let mut files = Vec::new();
+        for path in [&self.old, &self.new] {
+            match File::open(path) {
+                Ok(file) => files.push((file.metadata()?.len(), file)),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let buffer = Vec::new();
+        Ok(NewestLines { files, buffer })
     }
 
     /// The total size in bytes.
@@ -85,6 +91,41 @@ impl LogFiles {
             remove(path)?;
         }
         Ok(())
+    }
+}
+
+/// Reads a log backwards.
+pub(crate) struct NewestLines {
+    /// The files, the oldest first, each with the length of its unread part.
+    files: Vec<(u64, File)>,
+    /// The bytes that follow the unread part of the last file.
+    buffer: Vec<u8>,
+}
+
+impl Iterator for NewestLines {
+    type Item = io::Result<Vec<u8>>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            if let Some(end) = self.buffer.iter().rposition(|byte| *byte == b'\n') {
+                let line = self.buffer.split_off(end + 1);
+                self.buffer.pop();
+                return Some(Ok(line));
+            }
+            let (unread, file) = self.files.last_mut()?;
+            if *unread == 0 {
+                self.files.pop();
+                return Some(Ok(core::mem::take(&mut self.buffer)));
+            }
+            let length = CHUNK_BYTES.min(*unread);
+            *unread -= length;
+            let mut chunk = vec![0; usize::try_from(length).unwrap_or_default()];
+            if let Err(error) = file.read_exact_at(&mut chunk, *unread) {
+                return Some(Err(error));
+            }
+            chunk.append(&mut self.buffer);
+            self.buffer = chunk;
+        }
     }
 }
 

@@ -19,6 +19,8 @@ pub(crate) struct AuditNames {
     pub(crate) all: Vec<String>,
     pub(crate) more: u64,
     bytes: usize,
+    /// The user or key that a login is for.
+    pub(crate) source: Option<String>,
 }
 
 impl AuditNames {
@@ -36,6 +38,12 @@ impl Subjects {
     /// Records the names in a body.
     pub(crate) fn record(&self, body: &impl Audited) {
         body.audit(&mut locked(&self.0));
+    }
+
+    /// Names the user or key that a login is for, whether it succeeds or not.
+    pub(crate) fn attribute_to(&self, name: &str) {
+        let name = &name[..name.floor_char_boundary(BYTES_MAX)];
+        locked(&self.0).source = Some(name.to_owned());
     }
 
     /// Takes the recorded names.

@@ -26,6 +26,7 @@ impl EventKind {
             Self::AlarmActivated => "Alarm activated",
             Self::AlarmDeactivated => "Alarm deactivated",
             Self::Source => "Source message",
+            Self::Audit => "Audit log entry",
         }
     }
 

@@ -205,6 +205,8 @@ pub enum Event<'a> {
         properties: &'a [u8],
         columns: &'a [(&'a str, &'a str)],
     },
+    /// [`EventKind::Audit`]; `details` is the entry as a JSON object.
+    Audit { details: &'a str },
     /// An event for testing a rule. `columns` is a JSON object; what it lacks gets sample values.
     Simulated { kind: EventKind, columns: &'a [u8] },
     /// An event from [`Evaluation::record`](crate::Evaluation::record).
@@ -234,6 +236,7 @@ impl<'a> Event<'a> {
             Self::AlarmActivated(_) => EventKind::AlarmActivated,
             Self::AlarmDeactivated(_) => EventKind::AlarmDeactivated,
             Self::Source { .. } => EventKind::Source,
+            Self::Audit { .. } => EventKind::Audit,
             Self::Simulated { kind, .. } => *kind,
             Self::Recorded { columns } => Record::kind(columns),
         }

@@ -137,6 +137,8 @@ kinds! {
         .with(&[C::Key, C::Value, C::Partition, C::Offset, C::Ts, C::TsType])
         // Redis
         .with(&[C::Stream, C::EntryId, C::Fields]);
+    /// An entry was added to the audit log.
+    Audit = "sys.audit", ["$events/sys/audit"], BASE.with(&[C::Details]);
 }
 
 impl EventKind {

@@ -99,6 +99,9 @@ fn derived<'a>(cx: &Context<'a>, event: &Event<'a>, column: Column) -> Result<Va
         }
         (C::IsSuperuser, Event::Authentication { is_superuser, .. }) => is_superuser.into(),
         (C::IsAnonymous, Event::Authentication { is_anonymous, .. }) => is_anonymous.into(),
+        (C::Details, Event::Audit { details }) => {
+            json::parse(cx, details.as_bytes())?.decode(cx)?
+        }
         (_, Event::AlarmActivated(alarm) | Event::AlarmDeactivated(alarm)) => match column {
             C::Name => alarm.name.into(),
             C::Severity => alarm.severity.into(),

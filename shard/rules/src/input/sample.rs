@@ -149,6 +149,9 @@ pub(super) const fn sample(kind: EventKind) -> Event<'static> {
         },
         EventKind::AlarmActivated => Event::AlarmActivated(&ALARM),
         EventKind::AlarmDeactivated => Event::AlarmDeactivated(&ALARM),
+        EventKind::Audit => Event::Audit {
+            details: r#"{"http_request":"/api/v5/login","kind":"login","operation_result":"success","source":"alice"}"#,
+        },
         EventKind::Source => Event::Source {
             source: "mqtt:cloud",
             id: MESSAGE.id,

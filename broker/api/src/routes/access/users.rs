@@ -375,7 +375,7 @@ async fn disconnect(broker: &BrokerHandle, name: &str) -> Result<bool, Problem> 
     Ok(is_found)
 }
 
-declare!(export_users: access = Administrator, scope = AccessControl, cluster = Local);
+declare!(export_users: access = Administrator, scope = AccessControl, cluster = Local, audited = Exports);
 /// List users with their password hashes; administrators only
 #[utoipa::path(get, path = "/authentication/{id}/export_users", tag = "Users", params(("id" = String, Path,), NamesQuery), responses((status = 200, body = UsersPage<UserRecord>)))]
 pub(crate) async fn export_users(

@@ -9,7 +9,7 @@ use super::password::authenticate;
 use super::{USERS, store};
 use crate::auth::{Caller, Scope, TOKEN_IDLE_TIMEOUT};
 use crate::middleware::{ApiAuth, Peer, bearer};
-use crate::request::{Audited, Body, ErrorCode, Problem, time};
+use crate::request::{Audited, Body, ErrorCode, Problem, Subjects, time};
 use crate::routes::context::Context;
 
 /// Size limit of an unauthenticated request body. A larger one gets 413.
@@ -72,7 +72,7 @@ impl LoginResponse {
     }
 }
 
-declare!(login: access = Public, scope = None, cluster = Local);
+declare!(login: access = Public, scope = None, cluster = Local, audited = Logins);
 /// Get a token for a dashboard user's name and password, or for those of an API key
 ///
 /// A user's token lasts for `dashboard.token_expired_time`. A key's token has the key's rights, and ends with the key, an hour
@@ -80,11 +80,16 @@ declare!(login: access = Public, scope = None, cluster = Local);
 #[utoipa::path(post, path = "/login", tag = "Login", request_body = Login, security(()), responses((status = 200, body = LoginResponse)))]
 pub(crate) async fn login(
     Extension(auth): Extension<ApiAuth>,
+    Extension(subjects): Extension<Subjects>,
     Peer(address): Peer,
     Body(Login { username, password }): Body<Login>,
 ) -> Result<Json<LoginResponse>, Problem> {
     let accounts = auth.live.accounts();
     let is_key = auth.keys.contains(&username) || accounts.has_key(&username);
+    // An unknown name may be a password in the wrong field.
+    if is_key || accounts.has_user(&username) {
+        subjects.attribute_to(&username);
+    }
     let caller = if is_key && !accounts.has_user(&username) {
         auth.authenticate_key(address, &username, &password)?
     } else {

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use super::login::LoginResponse;
 use super::users::check_new_name;
 use super::{USERS, password, store};
-use crate::audit::AuditEntry;
+use crate::audit::{AuditEntry, Log};
 use crate::auth::{Caller, LINK_LIFETIME, Role, User, UserRole};
 use crate::middleware::{ApiAuth, Peer};
 use crate::request::{Audited, Body, ErrorCode, Problem, time};
@@ -111,7 +111,7 @@ async fn redeem(
         duration_ms: time::now().0.saturating_sub(started.0),
         created_at: time::now().0,
     };
-    auth.audit.record(Role::Administrator, entry).await;
+    auth.audit.record(Log::Changes, entry).await;
     LoginResponse::issue(&auth, user.caller(name)).map(Json)
 }
 

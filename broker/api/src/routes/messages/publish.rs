@@ -34,7 +34,7 @@ pub(crate) struct Published {
     message: Option<&'static str>,
 }
 
-declare!(publish: access = Publisher, scope = Publish, cluster = Local, audited = Never);
+declare!(publish: access = Publisher, scope = Publish, cluster = Local, audited = Publishes);
 /// Publish a message
 ///
 /// Status 200 means that the broker has accepted the message, whether or not it has subscribers. With QoS 1 or 2, it is durable by then.
@@ -53,7 +53,7 @@ pub(crate) async fn publish(
     ))
 }
 
-declare!(publish_bulk: access = Publisher, scope = Publish, cluster = Local, audited = Never);
+declare!(publish_bulk: access = Publisher, scope = Publish, cluster = Local, audited = Publishes);
 /// Publish several messages in order
 ///
 /// If one of them is invalid, none is published. One that is invalid only after `rewrite` ends the request, and those before it are published.

@@ -19,7 +19,7 @@ use wire_mqtt::{Publish, PublishProperties, ReasonCode, RetainHandling};
 use super::publish::{Encoding, TopicLimits};
 use super::subscriber::{Incoming, ReceivedMessage, Subscriber, check_filter, parse_duration};
 use crate::auth::{Namespace, Scope, WatchSlots, random};
-use crate::request::{Audited, Body, ErrorCode, Problem};
+use crate::request::{AuditNames, Audited, Body, ErrorCode, Problem};
 use crate::routes::clients::subscriptions::parse_qos;
 use crate::routes::context::Context;
 use crate::routes::local_client::device_mount;
@@ -54,7 +54,11 @@ pub(crate) struct RequestMessage {
     correlation_field: Option<String>,
 }
 
-impl Audited for RequestMessage {}
+impl Audited for RequestMessage {
+    fn audit(&self, names: &mut AuditNames) {
+        names.add(&self.topic);
+    }
+}
 
 /// The reply to a request
 #[derive(Serialize, ToSchema)]
@@ -65,7 +69,7 @@ pub(crate) struct ReplyMessage {
     elapsed_ms: u64,
 }
 
-declare!(send_request: access = Administrator, scope = Publish, cluster = Local, audited = Never, admits_tenants = true);
+declare!(send_request: access = Administrator, scope = Publish, cluster = Local, audited = Commands, admits_tenants = true);
 /// Publish a message and wait for the reply; only for administrators
 ///
 /// A key with scopes needs `connections` as well as `publish`. The ACL does not apply. Without a reply, the error is

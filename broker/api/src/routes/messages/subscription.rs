@@ -39,7 +39,7 @@ pub(crate) struct SubscriptionQuery {
     duration: Option<String>,
 }
 
-declare!(stream_subscription: access = Administrator, scope = Connections, cluster = Local, admits_tenants = true);
+declare!(stream_subscription: access = Administrator, scope = Connections, cluster = Local, admits_tenants = true, audited = Exports);
 /// Subscribe to a topic filter; only for administrators
 ///
 /// The response begins once the subscription is in force on all nodes, and has one JSON object per line for each message. If the

@@ -109,7 +109,7 @@ pub(crate) async fn stop_trace(
     traces.stop(&name).await.map(Json)
 }
 
-declare!(download_trace: access = Viewer, scope = Monitoring, cluster = Files, head = Some(Broadcast(Traces)));
+declare!(download_trace: access = Viewer, scope = Monitoring, cluster = Files, head = Some(Broadcast(Traces)), audited = Exports);
 /// Download a trace's log, the oldest packet first
 #[utoipa::path(get, path = "/trace/{name}/download", tag = "Traces", params(("name" = String, Path,)), responses((status = 200, body = String, content_type = "text/plain")))]
 pub(crate) async fn download_trace(

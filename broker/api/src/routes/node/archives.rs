@@ -191,7 +191,7 @@ pub(crate) async fn list_archives(
     }))
 }
 
-declare!(read_archive: access = Administrator, scope = System, cluster = Local);
+declare!(read_archive: access = Administrator, scope = System, cluster = Local, audited = Exports);
 /// Download an archive; administrators only
 #[utoipa::path(get, path = "/data/files/{filename}", tag = "Archives", params(("filename" = String, Path,)), responses((status = 200, body = String, content_type = "application/octet-stream")))]
 pub(crate) async fn read_archive(

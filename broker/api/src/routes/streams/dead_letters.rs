@@ -13,7 +13,7 @@ fn find(broker: &BrokerHandle, name: &str) -> Result<StreamDefinition, Problem> 
     Kind { is_queue: true }.find(broker, name)
 }
 
-declare!(list_queue_dead_letters: access = Administrator, scope = Connections, cluster = Local);
+declare!(list_queue_dead_letters: access = Administrator, scope = Connections, cluster = Local, audited = Exports);
 /// List the dead letters of a queue, the oldest first
 ///
 /// They have offsets of their own, and `publish_at` is when they became dead letters.

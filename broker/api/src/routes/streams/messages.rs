@@ -114,7 +114,7 @@ pub(crate) struct StreamMessages {
     meta: PageMeta,
 }
 
-declare!(read_stream: access = Administrator, scope = Connections, cluster = Local);
+declare!(read_stream: access = Administrator, scope = Connections, cluster = Local, audited = Exports);
 /// Read messages of a stream
 ///
 /// No message is settled. A page ends after about 4 MiB or two seconds, so it may be short or empty although more follow.

@@ -149,7 +149,7 @@ impl UploadedFile {
     }
 }
 
-declare!(export_rules: access = Viewer, scope = AccessControl, cluster = Local);
+declare!(export_rules: access = Viewer, scope = AccessControl, cluster = Local, audited = Exports);
 /// Export all ACL rules
 ///
 /// The export is a consistent snapshot.

@@ -14,7 +14,7 @@ use wire_message::{Serial, TopicRef, check_text};
 use wire_mqtt::{PayloadFormat, PublishProperties, UserProperties};
 
 use crate::request::lenient::{nullable, scalar, text};
-use crate::request::{Audited, Problem, time};
+use crate::request::{AuditNames, Audited, Problem, time};
 use crate::routes::clients::subscriptions::parse_qos;
 
 /// The topic limits of MQTT clients, which also apply to the API.
@@ -122,7 +122,11 @@ pub(crate) struct Message {
     _client: Option<String>,
 }
 
-impl Audited for Message {}
+impl Audited for Message {
+    fn audit(&self, names: &mut AuditNames) {
+        names.add(&self.topic);
+    }
+}
 
 /// The encoding of a payload
 #[derive(Clone, Copy, Default, Deserialize, Serialize, ToSchema)]

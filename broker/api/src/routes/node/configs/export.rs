@@ -40,7 +40,7 @@ pub(crate) struct ConfigExport {
     variables: BTreeMap<String, Option<String>>,
 }
 
-declare!(export_config: access = Administrator, scope = System, cluster = Local);
+declare!(export_config: access = Administrator, scope = System, cluster = Local, audited = Exports);
 /// Export this node's configuration as one file
 ///
 /// It combines the configuration file, the run-time changes and the environment, and leaves out the defaults.
