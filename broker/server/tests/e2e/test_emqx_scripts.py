@@ -162,7 +162,7 @@ def test_nodes_listeners_and_settings_have_emqx_routes(broker):
 @pytest.mark.config({"prometheus.emqx_names": True})
 def test_emqx_names_have_emqx_meanings(broker):
     for number in range(4):
-        client = broker.client(f"away-{number}", expiry=600)
+        client = broker.client(f"away-{number}", props={"session_expiry": 600})
         client.subscribe("a", "b/#", "+/c", "$share/g/d")
         client.disconnect()
     broker.client("online")
