@@ -193,10 +193,12 @@ fn a_node_that_has_missed_its_failure_voids_its_publishes() {
     }
 }
 
-/// In this seed, a cut ends after the others have gone on, and before the node has closed its channels.
+/// In these seeds, a cut ends after the others have gone on, and before the node has closed its channels.
 #[test]
 fn a_node_catches_up_after_a_cut_that_it_has_hardly_noticed() {
-    assert_eq!(run_replicated(205, false).violation, None);
+    for seed in [205, 341, 692] {
+        assert_eq!(run_replicated(seed, false).violation, None, "{seed}");
+    }
 }
 
 /// In this seed, a restarted node accepts devices and is failed before it has ever routed. Their earlier wills are then published.
