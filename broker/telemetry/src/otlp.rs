@@ -9,12 +9,14 @@ mod tap;
 use broker_net::Trust;
 use broker_net::http::agent;
 use core::time::Duration;
+use std::io;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use broker_control::{BrokerHandle, TraceEvents};
 use serde_json::{Value, json};
 use shard_engine::{TraceEvent, TraceTarget};
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, spawn_blocking};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use ureq::Agent;
 use wire_message::TopicFilter;
@@ -88,7 +90,8 @@ impl Collector {
                 let families = broker.metrics().await;
                 let span = (broker.node().started, SystemTime::now());
                 let body = metrics::request(&families, &self.resource, span);
-                self.push("/v1/metrics", body, &mut health).await;
+                // The next request has the totals too.
+                _ = self.export("/v1/metrics", &body, &mut health).await;
             }
         });
         task.abort_handle()
@@ -107,7 +110,8 @@ impl Collector {
                         let batch = collect_batch(&mut spans, &event, &mut events).await;
                         if !batch.is_empty() {
                             let body = spans::request(&batch, &self.resource);
-                            self.push("/v1/traces", body, &mut health).await;
+                            // `health` has logged the failure.
+                            _ = self.export("/v1/traces", &body, &mut health).await;
                         }
                     }
                 }
@@ -118,28 +122,38 @@ impl Collector {
         task.abort_handle()
     }
 
-    /// Sends one request on a blocking thread, then honours any `Retry-After`.
-    async fn push(&self, path: &'static str, body: Value, health: &mut Health) {
-        let collector = self.clone();
-        let post = move || collector.post(path, &body);
-        // Fails only when the process ends.
-        if let Ok(result) = tokio::task::spawn_blocking(post).await {
+    /// Sends one request, and repeats it as long as OTLP asks for that. Only the attempts block a thread.
+    async fn export(
+        &self,
+        path: &'static str,
+        body: &Value,
+        health: &mut Health,
+    ) -> Result<(), ExportError> {
+        let (body, mut retries) = (Arc::<str>::from(body.to_string()), 0);
+        loop {
+            let (collector, body) = (self.clone(), Arc::clone(&body));
+            let attempt = spawn_blocking(move || collector.post(path, &body)).await;
+            // This fails only when the process ends.
+            let result = attempt.map_err(|error| ureq::Error::Io(io::Error::other(error)))?;
             health.record(&result);
-            if let Some(pause) = result.err().and_then(|error| error.retry_after()) {
-                sleep(pause).await;
-            }
+            let Some(delay) = result.as_ref().err().and_then(|it| it.retry_delay(retries)) else {
+                return result;
+            };
+            drop(result);
+            sleep(delay).await;
+            retries += 1;
         }
     }
 
     /// Sends one request and blocks until the response.
-    fn post(&self, path: &str, body: &Value) -> Result<(), ExportError> {
+    fn post(&self, path: &str, body: &str) -> Result<(), ExportError> {
         let mut post = self.agent.post(format!("{}{path}", self.endpoint));
         post = post.header("content-type", "application/json");
         for (name, value) in &self.headers {
             post = post.header(name.as_str(), value.as_str());
         }
         let post = post.config().timeout_global(Some(TIMEOUT)).build();
-        response::check(post.send(body.to_string())?, SystemTime::now())
+        response::check(post.send(body)?, SystemTime::now())
     }
 }
 

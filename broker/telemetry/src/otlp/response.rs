@@ -38,7 +38,7 @@ pub(super) enum ExportError {
 
 impl ExportError {
     /// The pause that the collector asked for.
-    pub(super) const fn retry_after(&self) -> Option<Duration> {
+    const fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Busy(_, pause) => *pause,
             Self::Status(_) | Self::Rejected { .. } | Self::Transport(_) => None,

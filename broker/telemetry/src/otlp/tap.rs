@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Instant, SystemTime};
 
+use tokio::runtime::{Builder, Runtime};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::Layer;
@@ -58,9 +59,10 @@ impl Collector {
         let (commands, queue) = sync_channel(QUEUE_MAX);
         let dropped = Arc::new(AtomicU64::new(0));
         let missed = Arc::clone(&dropped);
+        let runtime = Builder::new_current_thread().enable_time().build()?;
         thread::Builder::new()
             .name("log-records".to_owned())
-            .spawn(move || self.send(&queue, &missed))?;
+            .spawn(move || self.send(&runtime, &queue, &missed))?;
         let guard = LogTapGuard(commands.clone());
         let tap = LogTap {
             level,
@@ -71,7 +73,7 @@ impl Collector {
     }
 
     /// Exports batches until all senders are dropped.
-    fn send(&self, queue: &Receiver<Command>, dropped: &AtomicU64) {
+    fn send(&self, runtime: &Runtime, queue: &Receiver<Command>, dropped: &AtomicU64) {
         let mut health = Health::new(self.endpoint.clone());
         while let Ok(first) = queue.recv() {
             let (mut records, flush) = collect_batch(first, queue);
@@ -81,8 +83,9 @@ impl Collector {
                 records.push(Record::dropped(missed, SystemTime::now()));
             }
             if !records.is_empty() {
+                let body = request(&records, &self.resource);
                 // The next request reports how many records were lost.
-                let lost = match self.export(&records, &mut health) {
+                let lost = match runtime.block_on(self.export("/v1/logs", &body, &mut health)) {
                     Ok(()) => 0,
                     Err(ExportError::Rejected { count: some, .. }) => some.min(count),
                     Err(_) => count,
@@ -93,21 +96,6 @@ impl Collector {
                 // The guard may have timed out already.
                 _ = flush.try_send(());
             }
-        }
-    }
-
-    /// Sends one batch, with retries.
-    fn export(&self, records: &[Record], health: &mut Health) -> Result<(), ExportError> {
-        let request = request(records, &self.resource);
-        let mut retries = 0;
-        loop {
-            let result = self.post("/v1/logs", &request);
-            health.record(&result);
-            match result.as_ref().err().and_then(|it| it.retry_delay(retries)) {
-                Some(delay) => thread::sleep(delay),
-                None => return result,
-            }
-            retries += 1;
         }
     }
 }

@@ -98,7 +98,8 @@ fn records_that_the_collector_refuses_are_counted_and_do_not_hold_up_others() {
         commands.try_send(end).expect("the write succeeds");
     }
     drop(commands);
-    let sender = thread::spawn(move || collector.send(&queue, &AtomicU64::new(0)));
+    let runtime = Builder::new_current_thread().enable_time().build().unwrap();
+    let sender = thread::spawn(move || collector.send(&runtime, &queue, &AtomicU64::new(0)));
     let statuses = [
         "413 Payload Too Large",
         "400 Bad Request",
