@@ -20,7 +20,7 @@ use shard_rules::Output;
 use tokio::sync::watch;
 use utoipa::ToSchema;
 
-use crate::{Entry, Error, SourceMessage};
+use crate::{Entry, Error, Placement, SourceMessage};
 
 /// The settings of a connector, or the `parameters` of an action or a source.
 ///
@@ -76,6 +76,8 @@ pub struct Identity {
     pub connector: String,
     /// The sources of the connector, whether they run or not. `None` in a connectivity test.
     pub sources: Option<watch::Receiver<SourceSettings>>,
+    /// The installation and its nodes. It also changes with the sources. `None` in a connectivity test.
+    pub placement: Option<watch::Receiver<Placement>>,
 }
 
 /// The settings of sources by name, as the API shows them.

@@ -26,6 +26,7 @@ mod http;
 mod kind;
 mod kinds;
 mod mqtt;
+mod placement;
 mod plan;
 mod runtime;
 
@@ -52,5 +53,6 @@ mod sql_text;
 
 pub use broker_values::SettingError as Error;
 pub use host::{Buffer, Depth, Entry, Host, Outcome, Rejection, SourceMessage};
+pub use placement::{History, Placement, Roster};
 pub use plan::{BufferFull, BufferPolicy, Plan, Probe, Role, schemas};
 pub use runtime::{Bridges, Metrics, Report, Status};

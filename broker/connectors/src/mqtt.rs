@@ -1,5 +1,6 @@
 //! The MQTT connector: a client of a remote broker, over TCP, TLS, WebSocket or QUIC.
 
+mod duty;
 mod identity;
 mod inbox;
 mod link;
@@ -12,12 +13,13 @@ mod transport;
 
 use core::hash::{BuildHasher as _, Hasher as _};
 use core::num::{NonZeroU16, NonZeroU32};
+use core::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::hash::RandomState;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use identity::{NodeIds, WillSettings, check_id, check_ids};
-use link::Link;
+use link::{Link, OpenError};
 use pool::Pool;
 pub(crate) use publisher::Publisher;
 use serde::{Deserialize, Serialize};
@@ -32,6 +34,7 @@ use wire_mqtt::{Connect, Version};
 use crate::Error;
 use crate::contract::{Connector, Identity, Settings};
 use crate::limits::{INFLIGHT_MAX, MQTT_PACKET_BYTES_MAX};
+use crate::placement::stable_hash;
 use crate::setting::{Interval, Secret, Tls};
 
 /// The longest client ID of MQTT 3.1.
@@ -43,9 +46,9 @@ const V31_CLIENT_ID_BYTES: usize = 23;
 pub(crate) struct MqttSettings {
     /// `host:port`, or a URL with the scheme `mqtt`, `mqtts`, `ws`, `wss` or `quic`.
     server: String,
-    /// Protocol version: `v3` is MQTT 3.1, `v4` is 3.1.1, and `v5` is 5.0.
-    #[serde(default)]
-    proto_ver: Protocol,
+    /// Protocol version: `v3` is MQTT 3.1, `v4` is 3.1.1, and `v5` is 5.0. Default: 5.0, or 3.1.1 if the broker lacks it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    proto_ver: Option<Protocol>,
     /// User name.
     username: Option<String>,
     /// Password.
@@ -58,10 +61,10 @@ pub(crate) struct MqttSettings {
     /// The start of generated client IDs. Default: `skein`.
     clientid_prefix: Option<String>,
     will: Option<WillSettings>,
-    /// Start sources with a clean session. If false, the remote broker queues during an outage.
-    #[serde(default = "yes")]
-    clean_start: bool,
-    /// How long an MQTT 5.0 broker keeps a source's session if `clean_start` is false.
+    /// Start sources with a clean session. By default, the remote broker queues during an outage.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    clean_start: Option<bool>,
+    /// How long an MQTT 5.0 broker keeps a source's session, unless `clean_start` is set.
     #[serde(default = "seconds::<604_800>")]
     session_expiry_interval: Interval,
     /// Keep alive interval.
@@ -105,11 +108,10 @@ impl Settings for MqttSettings {
     const EXAMPLE: &'static str = r#"{"server": "127.0.0.1:1883"}"#;
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum Protocol {
     V3,
-    #[default]
     V4,
     V5,
 }
@@ -118,6 +120,8 @@ enum Protocol {
 pub(crate) struct Mqtt {
     settings: Arc<MqttSettings>,
     credentials: watch::Sender<Arc<Credentials>>,
+    /// Whether the broker has accepted MQTT 5.0. A later failure is then an outage, and no reason to fall back.
+    speaks_v5: Arc<AtomicBool>,
 }
 
 /// The settings that may come from files. Each new connection takes the latest.
@@ -187,11 +191,13 @@ impl Connector for Mqtt {
         let connector = Self {
             credentials: watch::Sender::new(Arc::clone(&credentials)),
             settings: Arc::new(settings),
+            speaks_v5: Arc::default(),
         };
         let client_id = connector.client_id("", None);
-        let connect = connector.connect_packet(&client_id, true);
+        let version = connector.version().unwrap_or(Version::V311);
+        let connect = connector.connect_packet(version, &client_id, true);
         let packet = wire_mqtt::Packet::Connect(credentials.add_to(&connect));
-        let encoded = packet.encode(connector.version(), &mut Vec::new());
+        let encoded = packet.encode(version, &mut Vec::new());
         encoded
             .map_err(|error| Error::new("", format!("invalid credentials or prefix: {error}")))?;
         Ok(connector)
@@ -219,6 +225,11 @@ impl Mqtt {
         self.settings.clientid.is_some() || !self.settings.static_clientids.is_empty()
     }
 
+    /// Whether the remote broker keeps the sessions of sources.
+    fn is_persistent(&self) -> bool {
+        self.settings.clean_start != Some(true)
+    }
+
     /// The client IDs of the connections that are always open: at least one.
     fn permanent_ids(&self, identity: &Identity) -> Result<Vec<String>, String> {
         let (settings, node) = (&self.settings, &identity.node);
@@ -242,29 +253,15 @@ impl Mqtt {
         Ok(ids)
     }
 
+    /// Opens a connection of the pool.
     async fn open_session(
         &self,
-        client_id: String,
-        is_first: bool,
-        identity: &Identity,
+        client_id: &str,
+        sharing: Sharing,
+        has_will: bool,
     ) -> Result<Session, String> {
-        let takes_all = is_first && self.has_exact_ids();
-        let sharing = Sharing {
-            sources: identity.sources.clone().filter(|_| is_first),
-            takes_all,
-            is_persistent: takes_all && !self.settings.clean_start,
-        };
-        // A connectivity test has no will, since its disconnect does not mean that the bridge is down.
-        let will = self
-            .settings
-            .will
-            .as_ref()
-            .filter(|_| sharing.sources.is_some());
-        let connect = Connect {
-            will: will.and_then(|it| it.will().ok()),
-            ..self.connect_packet(&client_id, !sharing.is_persistent)
-        };
-        let mut link = self.open(&connect).await?;
+        let will = self.settings.will.as_ref().filter(|_| has_will);
+        let mut link = self.open(client_id, !sharing.is_persistent, will).await?;
         if let Some(online) = will.and_then(WillSettings::online) {
             let sent = link.write(|client, now, out| client.publish(&online, now, out));
             sent.map_err(|error| format!("cannot publish `will.online_payload`: {error}"))?;
@@ -272,7 +269,29 @@ impl Mqtt {
         Ok(Session::spawn(link, sharing))
     }
 
-    async fn open(&self, connect: &Connect<'_>) -> Result<Link, String> {
+    /// Connects. Without `proto_ver`, it prefers MQTT 5.0, in which a broker can refuse a message.
+    async fn open(
+        &self,
+        client_id: &str,
+        clean_start: bool,
+        will: Option<&WillSettings>,
+    ) -> Result<Link, OpenError> {
+        let packet = |version| Connect {
+            will: will.and_then(|it| it.will().ok()),
+            ..self.connect_packet(version, client_id, clean_start)
+        };
+        if let Some(version) = self.version() {
+            return self.open_link(&packet(version)).await;
+        }
+        let opened = self.open_link(&packet(Version::V5)).await;
+        let speaks_v5 = self.speaks_v5.fetch_or(opened.is_ok(), Relaxed);
+        if speaks_v5 || !matches!(opened, Err(OpenError::NotUnderstood(_))) {
+            return opened;
+        }
+        self.open_link(&packet(Version::V311)).await
+    }
+
+    async fn open_link(&self, connect: &Connect<'_>) -> Result<Link, OpenError> {
         let credentials = Arc::clone(&self.credentials.borrow());
         let connect = credentials.add_to(connect);
         let link = Box::pin(Link::open(
@@ -282,35 +301,39 @@ impl Mqtt {
         ));
         let limit = self.settings.connect_timeout;
         let opened = tokio::time::timeout(limit.0, link).await;
-        opened.unwrap_or_else(|_| Err(format!("no CONNACK within {limit}")))
+        let silent = |_| Err(OpenError::Unreachable(format!("no CONNACK within {limit}")));
+        opened.unwrap_or_else(silent)
     }
 
-    fn version(&self) -> Version {
-        match self.settings.proto_ver {
+    /// The version that `proto_ver` demands.
+    fn version(&self) -> Option<Version> {
+        self.settings.proto_ver.map(|protocol| match protocol {
             Protocol::V3 => Version::V31,
             Protocol::V4 => Version::V311,
             Protocol::V5 => Version::V5,
-        }
+        })
     }
 
-    /// `prefix:name:node`, or with a random suffix, so that it takes over no other connection.
-    fn client_id(&self, name: &str, node: Option<&str>) -> String {
+    /// `prefix:name:suffix`. Without a `suffix` it gets a random one, so that it takes over no other connection.
+    fn client_id(&self, name: &str, suffix: Option<&str>) -> String {
         let prefix = self.settings.clientid_prefix.as_deref().unwrap_or("skein");
-        let end = node.map_or_else(|| format!("{:012x}", random() >> 16), str::to_owned);
+        let end = suffix.map_or_else(|| format!("{:012x}", random() >> 16), str::to_owned);
         let id = format!("{prefix}:{name}:{end}");
-        if self.settings.proto_ver != Protocol::V3 || id.len() <= V31_CLIENT_ID_BYTES {
+        if self.version() != Some(Version::V31) || id.len() <= V31_CLIENT_ID_BYTES {
             return id;
         }
-        // FNV-1a, which stays the same in every release.
-        let step = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        let hash = id.bytes().fold(0xcbf2_9ce4_8422_2325, step);
         let start = &id[..id.floor_char_boundary(V31_CLIENT_ID_BYTES - 16)];
-        format!("{start}{hash:016x}")
+        format!("{start}{:016x}", stable_hash(id.as_bytes()))
     }
 
-    /// The CONNECT without the password, which [`Self::open`] adds.
-    fn connect_packet<'a>(&'a self, client_id: &'a str, clean_start: bool) -> Connect<'a> {
-        let (settings, version) = (&self.settings, self.version());
+    /// The CONNECT without the password, which [`Self::open_link`] adds.
+    fn connect_packet<'a>(
+        &'a self,
+        version: Version,
+        client_id: &'a str,
+        clean_start: bool,
+    ) -> Connect<'a> {
+        let settings = &self.settings;
         let mut connect = Connect {
             is_bridge: settings.bridge_mode && version != Version::V5,
             clean_start,
@@ -348,7 +371,7 @@ mod tests {
     #[test]
     fn only_the_client_id_of_a_resumed_session_is_stable() {
         let mqtt: Mqtt = connector(&json!({"server": "h"})).unwrap();
-        assert_eq!(mqtt.client_id("in", Some("n@h")), "skein:in:n@h");
+        assert_eq!(mqtt.client_id("in", Some("0a1b")), "skein:in:0a1b");
         assert_ne!(mqtt.client_id("in", None), mqtt.client_id("in", None));
         let old: Mqtt = connector(&json!({"server": "h", "proto_ver": "v3"})).unwrap();
         let id = |name| old.client_id(name, Some("skein@127.0.0.1"));

@@ -140,6 +140,16 @@ impl Plan {
         })
     }
 
+    /// The name and the topic filter of each MQTT source.
+    #[must_use]
+    pub fn mqtt_filters(&self) -> Vec<(String, String)> {
+        let filters = self.sources.iter().filter_map(|(id, source)| {
+            let filter = source.header.shown["parameters"]["topic"].as_str()?;
+            Some((id.strip_prefix("mqtt:")?.to_owned(), filter.to_owned()))
+        });
+        filters.collect()
+    }
+
     /// The settings of `id` as they were given, with their secrets.
     #[must_use]
     pub fn written(&self, role: Role, id: &str) -> Option<&Value> {

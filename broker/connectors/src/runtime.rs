@@ -26,17 +26,19 @@ pub(crate) use lane::now_ms;
 pub use metrics::Metrics;
 use shard_uring::{available_cores, set_affinity};
 use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::watch;
 pub use unit::{Report, Status};
 use unit::{Task, Unit};
 
 use crate::contract::Identity;
 use crate::limits::{PROBE_TIMEOUT, THREADS_MAX};
-use crate::{Host, Plan, Probe, Role};
+use crate::{History, Host, Placement, Plan, Probe, Role, Roster};
 
 /// The running connectors, actions and sources of this node.
 pub struct Bridges {
     host: Arc<dyn Host>,
     node: String,
+    placement: watch::Sender<Placement>,
     running: Arc<Mutex<Running>>,
     /// Started on first use, so that a broker without bridges has no threads for them.
     runtime: Mutex<Option<Runtime>>,
@@ -55,6 +57,7 @@ impl Bridges {
         Self {
             host,
             node: node.to_owned(),
+            placement: watch::Sender::default(),
             running: Arc::default(),
             runtime: Mutex::default(),
         }
@@ -81,7 +84,7 @@ impl Bridges {
                 previous => {
                     let mut unit = Unit::new(task, connector, previous, &self.host);
                     match &handle {
-                        Some(Ok(handle)) => unit.start(handle, &self.node),
+                        Some(Ok(handle)) => unit.start(handle, &self.node, &self.placement),
                         Some(Err(reason)) => unit.fail(reason),
                         None => {}
                     }
@@ -95,6 +98,21 @@ impl Bridges {
         }
         running.plan = plan;
         old.into_values().for_each(Unit::remove);
+        // Sources that share a connection are placed together.
+        self.placement.send_modify(|_| {});
+    }
+
+    /// Sets what the data directory records about the sessions of sources.
+    pub fn set_history(&self, history: History) {
+        self.placement.send_modify(|it| it.history = history);
+    }
+
+    /// Sets the nodes of the cluster. Sources move if necessary.
+    pub fn set_roster(&self, roster: Roster) {
+        self.placement.send_if_modified(|it| {
+            let previous = it.cluster.replace(roster);
+            previous != it.cluster
+        });
     }
 
     /// The settings, status and metrics of all that have `role`, sorted by type and name.
@@ -139,6 +157,7 @@ impl Bridges {
             node: self.node.clone(),
             connector: probe.connector.header.name().to_owned(),
             sources: None,
+            placement: None,
         };
         let checks = async move {
             let connection = connector::open(&probe.connector, &identity).await?;

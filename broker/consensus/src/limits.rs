@@ -18,5 +18,5 @@ pub const MESSAGE_BYTES_MAX: usize = 128 << 20;
 /// Reports that wait for the controller. Full: further ones are dropped, and their nodes repeat them.
 pub const REPORTS_MAX: usize = 1024;
 
-/// Maps before its parent that a recovered map remembers. Full: a copy of an older one is imported whole.
+/// Maps before its parent that a recovered map remembers, among them the first. Full: a copy of another is imported whole.
 pub(crate) const EARLIER_MAPS_MAX: usize = 16;

@@ -54,6 +54,14 @@ impl CommittedMap {
         self.lineage().any(|it| it == id)
     }
 
+    /// A random number that identifies the cluster. A recovery keeps it, and a node that has left gets another.
+    #[must_use]
+    pub fn origin(&self) -> u64 {
+        let has_left = self.parent.as_ref().is_some_and(Parent::is_handed_over);
+        let first = self.lineage().last().filter(|_| !has_left);
+        first.unwrap_or(self.id).random
+    }
+
     /// Its ID, and those of the maps that it was recovered from.
     pub(crate) fn lineage(&self) -> impl Iterator<Item = MapId> {
         let parents = self.parent.iter();

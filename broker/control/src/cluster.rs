@@ -293,6 +293,17 @@ impl Cluster {
         }
     }
 
+    /// See [`BrokerHandle::live_nodes`](crate::BrokerHandle::live_nodes).
+    pub(crate) fn live_nodes(&self) -> Option<(String, Vec<NodeId>)> {
+        let current = self.consensus.applied()?.state.partitions.clone()?;
+        let mut live: Vec<_> = current.map.live_nodes().map(|it| it.member.node).collect();
+        let reachable = self.nodes.reachable();
+        if 2 * live.iter().filter(|id| reachable.contains(*id)).count() <= live.len() {
+            live.clear();
+        }
+        Some((format!("{:012x}", current.origin() >> 16), live))
+    }
+
     /// Starts moving clients to other nodes. This node immediately reports that it is not ready.
     ///
     /// # Errors

@@ -5,6 +5,7 @@ mod rule_sets;
 
 use core::fmt;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use broker_config::Config;
@@ -26,6 +27,7 @@ use crate::catalog::{Compiler, schema_error};
 use crate::dead_letters::{self, Removals};
 use crate::dry_run::DryRuns;
 use crate::host::BridgeHost;
+use crate::placement::{self, HistoryFile};
 use crate::{Catalog, metrics, reports, worker};
 
 pub(crate) const STOPPING: &str = "the broker is stopping";
@@ -40,7 +42,8 @@ pub(crate) struct Shared {
     pub(crate) rule_sets: watch::Sender<RuleSets>,
     pub(crate) buffers: Arc<Buffers>,
     pub(crate) removals: Removals,
-    bridges: Bridges,
+    pub(crate) bridges: Bridges,
+    pub(crate) history: HistoryFile,
     pub(crate) dry_runs: DryRuns,
     pub(crate) audit: AuditEvents,
     pub(crate) broker: OnceLock<BrokerHandle>,
@@ -93,6 +96,7 @@ impl Integration {
             };
             Shared {
                 bridges: Bridges::new(Arc::new(host), &compiler.node),
+                history: HistoryFile::open(Path::new(&config.node.data_dir)),
                 compiler,
                 catalog: watch::Sender::new(Arc::new(catalog)),
                 rule_sets: watch::Sender::default(),
@@ -150,7 +154,8 @@ impl Integration {
             weak.upgrade().map(backlog).unwrap_or_default()
         }));
         self.plugins().start(&broker);
-        _ = shared.broker.set(broker);
+        _ = shared.broker.set(broker.clone());
+        tokio::spawn(placement::follow(Arc::clone(shared), broker));
         tokio::spawn(reports::follow_registrations(self.clone()));
         shared.update_rule_sets();
         self.catalog().log_warnings(&Catalog::default());
@@ -316,6 +321,7 @@ impl Shared {
             let dead_letters = self.buffers.queue(&dead_letters::buffer_name(name));
             _ = dead_letters.count().await;
         }
+        placement::place(self, &catalog.plan).await;
         self.bridges.apply(catalog.plan.clone());
         let rules = catalog.rules.values().filter(|it| it.rule.needs_worker());
         self.start_workers(rules.map(|it| Arc::clone(&it.id)).collect())

@@ -27,6 +27,7 @@ pub mod limits;
 mod metrics;
 mod outcomes;
 mod placeholders;
+mod placement;
 mod replay;
 mod reports;
 mod system;

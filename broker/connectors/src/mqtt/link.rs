@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use wire_client::{Acknowledge, Client, Delivery, Event, Settings, State, VerbError};
 use wire_framing::{Subprotocol, UpgradeRequest, WebSocketClient};
 use wire_message::{Instant, TopicFilter, TopicRef};
-use wire_mqtt::{Connect, PacketId, ReasonCode};
+use wire_mqtt::{Connect, Disconnect, PacketId, ReasonCode, UserProperties, Version};
 
 use super::quic_timers::Watchdog;
 use super::transport::{Reader, Transport, Writer};
@@ -26,15 +26,41 @@ const EXPIRY_INTERVAL: u8 = 0x02;
 /// About the memory that the columns of a message take.
 const COLUMN_BYTES: usize = 1024;
 
+/// How long the broker may take to close the connection after a DISCONNECT.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Why there is no connection.
+pub(super) enum OpenError {
+    /// There was no answer.
+    Unreachable(String),
+    /// The broker refused the client.
+    Refused(String),
+    /// The broker refused the version, closed the connection, or answered in another version.
+    NotUnderstood(String),
+}
+
+impl From<OpenError> for String {
+    fn from(error: OpenError) -> Self {
+        match error {
+            OpenError::Unreachable(reason)
+            | OpenError::Refused(reason)
+            | OpenError::NotUnderstood(reason) => reason,
+        }
+    }
+}
+
 /// What the broker sent.
 pub(super) enum Incoming {
     Published(PacketId, ReasonCode),
     Subscribed(PacketId, ReasonCode),
+    Unsubscribed(PacketId),
     Message(Option<PacketId>, SourceMessage),
 }
 
 pub(super) struct Link {
     client: Client,
+    /// The reason code and the Session Present flag.
+    connack: Option<(ReasonCode, bool)>,
     /// What has arrived, oldest first. The caller takes it after every turn.
     pub(super) incoming: VecDeque<Incoming>,
     reader: Reader,
@@ -57,8 +83,8 @@ impl Link {
         transport: &Transport,
         connect: &Connect<'_>,
         inflight_max: u16,
-    ) -> Result<Self, String> {
-        let (reader, writer, watchdog) = transport.open().await?;
+    ) -> Result<Self, OpenError> {
+        let (reader, writer, watchdog) = transport.open().await.map_err(OpenError::Unreachable)?;
         let mut output = Vec::new();
         let websocket = transport.websocket.as_ref().map(|(host, path)| {
             let request = UpgradeRequest {
@@ -75,6 +101,7 @@ impl Link {
                 inflight_max,
                 aliases_max: 0,
             }),
+            connack: None,
             incoming: VecDeque::new(),
             reader,
             writer,
@@ -89,11 +116,42 @@ impl Link {
         };
         link.client.tolerate_size_refusals();
         let sent = link.write(|client, now, out| client.connect(connect, now, out));
-        sent.map_err(|error| error.to_string())?;
+        sent.map_err(|error| OpenError::Unreachable(error.to_string()))?;
         while link.client.state() != State::Connected {
-            link.turn().await?;
+            let turn = link.turn().await;
+            turn.map_err(|reason| match link.connack {
+                None | Some((ReasonCode::UnsupportedProtocolVersion, _)) => {
+                    OpenError::NotUnderstood(reason)
+                }
+                Some(_) => OpenError::Refused(reason),
+            })?;
         }
         Ok(link)
+    }
+
+    /// Whether the broker may have resumed a session. MQTT 3.1 does not tell.
+    pub(super) fn is_resumed(&self) -> bool {
+        self.client.version() == Version::V31 || self.connack.is_some_and(|it| it.1)
+    }
+
+    /// Writes an UNSUBSCRIBE.
+    pub(super) fn unsubscribe(&mut self, filter: &str) -> Result<PacketId, VerbError> {
+        self.write(|client, now, out| client.unsubscribe(&[filter], UserProperties::NONE, now, out))
+    }
+
+    /// Sends what has been written and a DISCONNECT, so that the broker has all acknowledgements.
+    pub(super) async fn close(mut self) {
+        // This fails only if the connection is lost.
+        _ = self.write(|client, _, out| client.disconnect(&Disconnect::default(), out));
+        self.frame();
+        let finish = async {
+            self.writer.write_all(&self.output).await?;
+            self.writer.flush().await?;
+            // Closing a socket with unread input resets the connection.
+            while self.reader.read(&mut self.input).await? > 0 {}
+            Ok::<_, std::io::Error>(())
+        };
+        _ = tokio::time::timeout(CLOSE_TIMEOUT, finish).await;
     }
 
     /// Calls a method of the client that writes a packet. Later turns send it.
@@ -110,8 +168,8 @@ impl Link {
         self.packets.len() + self.output.len() < MQTT_PENDING_BYTES_MAX
     }
 
-    /// Waits for one read, write or time-out, and handles it. Cancel-safe.
-    pub(super) async fn turn(&mut self) -> Result<(), String> {
+    /// Moves the written packets to the output.
+    fn frame(&mut self) {
         match &mut self.websocket {
             None => self.output.append(&mut self.packets),
             Some(websocket) if websocket.is_open() && !self.packets.is_empty() => {
@@ -120,6 +178,11 @@ impl Link {
             }
             Some(_) => {}
         }
+    }
+
+    /// Waits for one read, write or time-out, and handles it. Cancel-safe.
+    pub(super) async fn turn(&mut self) -> Result<(), String> {
+        self.frame();
         let due = self.client.next_timeout();
         let pause = due.map_or(Duration::from_hours(1), |due| due.since(self.now()));
         let (writer, output) = (&mut self.writer, &self.output);
@@ -166,10 +229,14 @@ impl Link {
         }
         self.partial += bytes.len();
         let (incoming, partial) = (&mut self.incoming, &mut self.partial);
+        let answer = &mut self.connack;
         let handled = self
             .client
             .handle_input(bytes, now, &mut self.packets, |event| {
                 *partial = 0;
+                if let Event::Connected(connack) | Event::Refused(connack) = &event {
+                    *answer = Some((connack.reason, connack.session_present));
+                }
                 end = handle_event(&event, incoming).or(end.take());
             });
         handled.map_err(|error| error.to_string())?;
@@ -202,6 +269,9 @@ fn handle_event(event: &Event<'_>, incoming: &mut VecDeque<Incoming>) -> Option<
             let codes = suback.codes.iter();
             incoming.extend(codes.map(|code| Incoming::Subscribed(suback.packet_id, code)));
         }
+        Event::Unsubscribed(unsuback) => {
+            incoming.push_back(Incoming::Unsubscribed(unsuback.packet_id));
+        }
         Event::Delivered(delivery) => {
             incoming.push_back(Incoming::Message(
                 delivery.publish.packet_id,
@@ -214,8 +284,7 @@ fn handle_event(event: &Event<'_>, incoming: &mut VecDeque<Incoming>) -> Option<
         | Event::Pong
         | Event::Received(..)
         | Event::Released(_)
-        | Event::Stray(..)
-        | Event::Unsubscribed(_) => {}
+        | Event::Stray(..) => {}
     }
     None
 }

@@ -9,7 +9,9 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::Mqtt;
-use super::session::Session;
+use super::duty::Duty;
+use super::session::{Session, Sharing};
+use super::subscriber::Subscription;
 use crate::contract::Identity;
 
 /// Keep-alive intervals without a message after which an on-demand connection is closed. By then,
@@ -23,6 +25,8 @@ pub(crate) struct Pool {
     permanent: Vec<Arc<Session>>,
     /// The rest of `pool_size`. A slot is locked while it connects.
     on_demand: Vec<Mutex<Option<OnDemand>>>,
+    /// With generated client IDs, the connection that actions share with the sources that have `no_local`, and its duty.
+    no_local: Mutex<Option<(Duty, Arc<Session>)>>,
 }
 
 struct OnDemand {
@@ -33,8 +37,19 @@ struct OnDemand {
 impl Pool {
     pub(super) async fn open(mqtt: &Mqtt, identity: &Identity) -> Result<Self, String> {
         let client_ids = mqtt.permanent_ids(identity)?;
-        let open = |(index, id)| mqtt.open_session(id, index == 0, identity);
-        let permanent = try_join_all(client_ids.into_iter().enumerate().map(open)).await?;
+        let mut opening = Vec::new();
+        for (index, id) in client_ids.iter().enumerate() {
+            let takes_all = index == 0 && mqtt.has_exact_ids();
+            let sharing = Sharing {
+                sources: identity.sources.clone().filter(|_| takes_all),
+                takes_all,
+                is_persistent: takes_all && mqtt.is_persistent(),
+            };
+            // A connectivity test has no will, since its disconnect does not mean that the bridge is down.
+            let has_will = index == 0 && identity.sources.is_some();
+            opening.push(mqtt.open_session(id, sharing, has_will));
+        }
+        let permanent = try_join_all(opening).await?;
         let on_demand = if mqtt.has_exact_ids() {
             0
         } else {
@@ -45,12 +60,74 @@ impl Pool {
             identity: identity.clone(),
             permanent: permanent.into_iter().map(Arc::new).collect(),
             on_demand: (0..on_demand).map(|_| Mutex::default()).collect(),
+            no_local: Mutex::default(),
         })
     }
 
-    /// The connection that has the will, and the sources that share one.
+    /// The connection that has the will, and with exact client IDs the sources.
     pub(super) fn first(&self) -> &Session {
         &self.permanent[0]
+    }
+
+    /// What this node does for the source `name`.
+    pub(super) fn duty(&self, name: &str, subscription: &Subscription) -> Duty {
+        if subscription.no_local && !self.mqtt.has_exact_ids() {
+            self.no_local_duty()
+        } else {
+            self.duty_of((name, subscription))
+        }
+    }
+
+    fn duty_of(&self, source: (&str, &Subscription)) -> Duty {
+        let Identity {
+            node, placement, ..
+        } = &self.identity;
+        match placement {
+            Some(placement) => Duty::of(&self.mqtt, source, node, &placement.borrow()),
+            None => Duty::Wait,
+        }
+    }
+
+    /// The sources with `no_local` have one session, so all run where the first of them does.
+    fn no_local_duty(&self) -> Duty {
+        let first = self.identity.sources.as_ref().and_then(|sources| {
+            let sources = sources.borrow();
+            let is_kept = self.mqtt.is_persistent();
+            let first = sources.values().find(|it| {
+                it["parameters"]["no_local"] == true && (is_kept || it["enable"] == true)
+            })?;
+            Subscription::parse(&first["parameters"]).ok()
+        });
+        match first.filter(|_| !self.mqtt.has_exact_ids()) {
+            Some(first) => self.duty_of((self.identity.connector.as_str(), &first)),
+            None => Duty::StandBy,
+        }
+    }
+
+    /// The connection of the sources with `no_local`, if they run on this node under a generated client ID.
+    ///
+    /// It is opened or closed as necessary. Actions ask too, so that none publishes on another connection first.
+    pub(super) async fn no_local_session(&self) -> Result<Option<Arc<Session>>, String> {
+        let mut slot = self.no_local.lock().await;
+        let duty = self.no_local_duty();
+        slot.take_if(|it| it.0 != duty);
+        if slot.is_none()
+            && let Duty::Subscribe(suffix) = &duty
+        {
+            let is_persistent = self.mqtt.is_persistent();
+            let name = format!("{}:shared", self.identity.connector);
+            let id = self
+                .mqtt
+                .client_id(&name, is_persistent.then_some(suffix.as_str()));
+            let sharing = Sharing {
+                sources: self.identity.sources.clone(),
+                takes_all: false,
+                is_persistent,
+            };
+            let session = self.mqtt.open_session(&id, sharing, false).await?;
+            *slot = Some((duty.clone(), Arc::new(session)));
+        }
+        Ok(slot.as_ref().map(|it| Arc::clone(&it.1)))
     }
 
     /// How many connections to publish on. No Local applies per connection, so with it only the subscribing one is used.
@@ -81,7 +158,7 @@ impl Pool {
             used_at: Instant::now(),
         });
         let id = self.mqtt.client_id(&self.identity.connector, None);
-        match self.mqtt.open_session(id, false, &self.identity).await {
+        match self.mqtt.open_session(&id, Sharing::default(), false).await {
             Ok(session) => open.session = Arc::new(session),
             Err(reason) => {
                 let connector = &self.identity.connector;
@@ -97,6 +174,10 @@ impl Pool {
         for mut slot in self.on_demand.iter().filter_map(|it| it.try_lock().ok()) {
             slot.take_if(|it| it.used_at.elapsed() >= idle_max);
             slot.iter().try_for_each(|it| it.session.check())?;
+        }
+        if let Ok(mut slot) = self.no_local.try_lock() {
+            slot.take_if(|it| it.0 != self.no_local_duty());
+            slot.iter().try_for_each(|it| it.1.check())?;
         }
         self.permanent.iter().try_for_each(|it| it.check())
     }

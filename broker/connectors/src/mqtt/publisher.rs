@@ -88,7 +88,7 @@ impl Action for Publisher {
         Ok(Self {
             republish: republish(settings, &parameters.mqtt_properties)?.forwarding(),
             has_constant_topic: is_constant(&parameters.topic),
-            has_properties: connector.version() == Version::V5,
+            has_properties: connector.version().is_none_or(|it| it == Version::V5),
             pool_size: connector.settings.pool_size.into(),
         })
     }
@@ -111,12 +111,17 @@ impl Action for Publisher {
     }
 
     async fn send(&self, pool: &Pool, messages: &[Arc<Message>]) -> Result<(), Failure> {
+        let no_local = pool.no_local_session().await;
+        let no_local = no_local.map_err(Failure::Unavailable)?;
         let connections = pool.publishers();
         let mut answers = Vec::with_capacity(messages.len());
         for message in messages {
             // One client's messages share a connection, which keeps them in order also at QoS 0.
             let index = usize::try_from(message.key % connections as u64);
-            let session = pool.publisher(index.unwrap_or_default()).await;
+            let session = match &no_local {
+                Some(session) => Arc::clone(session),
+                None => pool.publisher(index.unwrap_or_default()).await,
+            };
             let request = Request::Publish(Arc::clone(message));
             let answer = session.request(request).await;
             answers.push((session, answer));

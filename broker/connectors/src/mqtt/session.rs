@@ -1,4 +1,4 @@
-//! One connection of the pool, and its task. The first one also serves the sources that share it.
+//! One connection of the pool, and its task. It also serves the sources that share it.
 
 use core::convert::Infallible;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use wire_client::VerbError;
 use wire_message::Qos;
-use wire_mqtt::{PacketId, Publish, ReasonCode, Side, UserProperties, Version};
+use wire_mqtt::{PacketId, Publish, PublishProperties, ReasonCode, Side, Version};
 
 use super::inbox::Inbox;
 use super::link::{Incoming, Link};
@@ -22,6 +22,7 @@ const QUEUE_REQUESTS: usize = 256;
 pub(super) enum Request {
     Publish(Arc<Message>),
     Subscribe(Subscription),
+    Unsubscribe(String),
 }
 
 /// The broker's reason code, or why there is none.
@@ -95,6 +96,12 @@ impl Session {
         answer
     }
 
+    /// Returns when the UNSUBSCRIBE is written, or the connection is lost.
+    pub(super) async fn unsubscribe(&self, filter: String) {
+        let answer = self.request(Request::Unsubscribe(filter)).await;
+        _ = answer.await;
+    }
+
     pub(super) async fn answer(&self, answer: oneshot::Receiver<Answer>) -> Answer {
         match answer.await {
             Ok(answer) => answer,
@@ -157,9 +164,7 @@ impl Driver {
         let is_obsolete = |topic: &String| sharing.iter().all(|it| it.1.topic != *topic);
         for topic in self.subscribed.extract_if(.., is_obsolete) {
             // This fails only if the connection is lost.
-            _ = self.link.write(|client, now, out| {
-                client.unsubscribe(&[&topic], UserProperties::NONE, now, out)
-            });
+            _ = self.link.unsubscribe(&topic);
         }
         self.inbox.send_modify(|inbox| inbox.set_sources(sharing));
     }
@@ -192,6 +197,7 @@ impl Driver {
                     self.subscribed.insert(subscription.topic.clone());
                     subscription.send(&mut self.link).map(Some)
                 }
+                Request::Unsubscribe(filter) => self.link.unsubscribe(filter).map(|_| None),
                 Request::Publish(message) => {
                     match Publish::decode(&message.packet, Version::V5, Side::Server) {
                         Ok(publish) => self.publish(publish, message),
@@ -227,6 +233,9 @@ impl Driver {
         };
         publish.properties.expiry_interval_s = message.expiry_interval_s;
         self.link.write(|client, now, out| {
+            if client.version() != Version::V5 {
+                publish.properties = PublishProperties::default();
+            }
             publish.qos = publish.qos.min(client.maximum_qos());
             client.publish(&publish, now, out)
         })
@@ -242,6 +251,7 @@ impl Driver {
                     }
                 }
                 Incoming::Message(id, message) => messages.push((id, message)),
+                Incoming::Unsubscribed(_) => {}
             }
         }
         if messages.is_empty() {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use serde::Serialize;
 use serde_json::Value;
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use utoipa::ToSchema;
 
@@ -18,7 +19,7 @@ use super::{Metrics, lock};
 use crate::contract::Identity;
 use crate::limits::REASON_BYTES_MAX;
 use crate::plan::{ActionPlan, ConnectorPlan, Header, SourcePlan};
-use crate::{Buffer, Depth, Host, Role};
+use crate::{Buffer, Depth, Host, Placement, Role};
 
 /// Whether a connector, an action or a source works.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, ToSchema)]
@@ -187,7 +188,12 @@ impl Unit {
         Arc::clone(&self.slot)
     }
 
-    pub(super) fn start(&mut self, handle: &Handle, node: &str) {
+    pub(super) fn start(
+        &mut self,
+        handle: &Handle,
+        node: &str,
+        placement: &watch::Sender<Placement>,
+    ) {
         if !self.task.header().enable {
             return;
         }
@@ -198,6 +204,7 @@ impl Unit {
                     node: node.to_owned(),
                     connector: self.task.header().name().to_owned(),
                     sources: Some(self.slot.sources.subscribe()),
+                    placement: Some(placement.subscribe()),
                 };
                 self.spawned.spawn_on(self.slot().run(identity), handle)
             }

@@ -224,7 +224,11 @@ impl CommittedMap {
             ids.retain(|id| map.registration(*id).is_some());
             map.await_imports(ids);
         }
-        let earlier = self.lineage().skip(1).take(EARLIER_MAPS_MAX).collect();
+        let mut earlier: Vec<_> = self.lineage().skip(1).collect();
+        if earlier.len() > EARLIER_MAPS_MAX {
+            // The first map stays, since it identifies the cluster.
+            earlier.remove(EARLIER_MAPS_MAX - 1);
+        }
         self.parent = Some(Parent {
             id: self.id,
             earlier,

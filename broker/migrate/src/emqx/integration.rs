@@ -33,7 +33,7 @@ const TYPES: [(&str, &str); 12] = [
 pub(crate) const ROLES: [&str; 3] = ["connectors", "actions", "sources"];
 
 const NO_LOCAL: &str = "the source will receive what the actions publish: Skein needs `v5` or `bridge_mode`, \
-    an exact client ID unless `clean_start` is set, and a subscription that is not shared";
+    and a subscription that is not shared";
 const NO_TYPE: &str = "Skein does not have this type";
 
 struct Integration<'a> {
@@ -290,10 +290,7 @@ impl Integration<'_> {
 
 /// Whether a source on an MQTT connector with these settings of Skein can have `no_local`.
 pub(crate) fn supports_no_local(connector: &Value) -> bool {
-    let listed = connector["static_clientids"].as_array();
-    let has_ids = !connector["clientid"].is_null() || listed.is_some_and(|it| !it.is_empty());
-    (connector["proto_ver"] == "v5" || flag(&connector["bridge_mode"]) == Some(true))
-        && (has_ids || flag(&connector["clean_start"]) != Some(false))
+    connector["proto_ver"] == "v5" || flag(&connector["bridge_mode"]) == Some(true)
 }
 
 /// Later versions of EMQX write each ID as an object, which may have credentials.

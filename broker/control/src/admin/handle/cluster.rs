@@ -28,6 +28,13 @@ impl BrokerHandle {
         cluster.send(node, request).await
     }
 
+    /// A random ID of the cluster, and the nodes that its partition map counts as live. There are none while this node
+    /// does not reach a majority of them. `None` without a map.
+    #[must_use]
+    pub fn live_nodes(&self) -> Option<(String, Vec<NodeId>)> {
+        self.0.cluster.get()?.live_nodes()
+    }
+
     /// The history of the cluster's configuration, or of this node's own values if it is standalone or `is_node_only` is set.
     pub async fn config_history(&self, is_node_only: bool) -> Arc<State> {
         if let Some(cluster) = self
