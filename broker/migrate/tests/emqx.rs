@@ -454,6 +454,54 @@ fn rules_and_bridges_are_translated() {
 }
 
 #[test]
+fn database_bridges_with_old_type_names_are_translated() {
+    let result = emqx(
+        r#"bridges.redis_single.a { server = h, password = 123, database = 2, command_template = [GET, k] }
+           bridges.redis_cluster.a { servers = h, auto_reconnect = true, command_template = [GET, k] }
+           bridges.mongodb_rs.a { servers = h, replica_set_name = r, database = d, collection = c, w_mode = safe }
+           bridges.influxdb_api_v1.a { server = h, database = d, precision = s, write_syntax = "m v=1\nn v=2 5" }
+           bridges.influxdb_api_v2.b { server = h, org = o, bucket = b, token = t, write_syntax = "m v=1" }
+           rule_engine.rules.r {
+             sql = "SELECT clientid, timestamp FROM 't'"
+             actions = ["redis_single:a", "redis_cluster:a", "mongodb_rs:a", "influxdb_api_v2:b"]
+           }
+           rule_engine.rules.s { sql = "SELECT payload.t AS timestamp FROM 't'", actions = ["influxdb_api_v1:a"] }"#,
+    );
+    result.assert_has(&json!({
+        "connectors.redis.a_single.parameters": {"redis_type": "single", "server": "h", "password": "123", "database": 2},
+        "connectors.redis.a_cluster": {"parameters": {"redis_type": "cluster", "servers": "h"}},
+        "actions.redis.a_single": {"connector": "a_single", "parameters": {"command_template": ["GET", "k"]}},
+        "connectors.mongodb.a": {"database": "d",
+            "parameters": {"mongo_type": "rs", "servers": "h", "replica_set_name": "r", "w_mode": "safe"}},
+        "actions.mongodb.a.parameters": {"collection": "c"},
+        "connectors.influxdb.a": {"server": "h", "parameters": {"influxdb_type": "influxdb_api_v1", "database": "d"}},
+        "actions.influxdb.a.parameters": {"precision": "s", "write_syntax": "m v=1 ${timestamp}\nn v=2 5"},
+        "actions.influxdb.b.parameters": {"write_syntax": "m v=1"},
+        "rule_engine.rules.r.actions": ["redis:a_single", "redis:a_cluster", "mongodb:a", "influxdb:b"],
+    }));
+}
+
+#[test]
+fn the_defaults_that_emqx_saves_are_accepted() {
+    let result = emqx(
+        r#"connectors.kafka_producer.c.bootstrap_hosts = h
+           actions.kafka_producer.all { connector = c, parameters { topic = t, partitions_limit = all_partitions } }
+           actions.kafka_producer.two { connector = c, parameters { topic = t, partitions_limit = 2 } }
+           connectors.s3.c { host = h, port = 1, access_key_id = a, secret_access_key = b, transport_options {
+             connect_timeout = 9s, enable_pipelining = 100, headers {}, ipv6_probe = false, pool_size = 8, pool_type = random } }
+           bridges.clickhouse.c { url = "http://h", database = d, batch_value_separator = ", "
+             sql = "INSERT INTO t VALUES (toDateTime(${timestamp} / 1000))" }"#,
+    );
+    result.assert_has(&json!({
+        "actions.kafka_producer.all.parameters": {"topic": "t"},
+        "connectors.s3.c.transport_options": {"connect_timeout": "9s"},
+        "connectors.clickhouse.c": {"url": "http://h", "database": "d"},
+    }));
+    result.assert_notes(&["dropped: actions.kafka_producer.two.parameters.partitions_limit:"]);
+    assert!(!result.notes.contains(".all."), "{}", result.notes);
+}
+
+#[test]
 fn the_early_form_of_a_bridge_is_translated() {
     let result = emqx(
         r#"connectors.mqtt.named { server = "b:1883", replayq.offload = false }

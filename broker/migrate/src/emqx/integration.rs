@@ -1,12 +1,14 @@
 //! EMQX's rules, connectors, actions, sources and schemas, and the `bridges` of versions before 5.4.
 
+mod databases;
 mod hosted_kafka;
+mod names;
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use self::hosted_kafka::{CONFLUENT, EVENT_HUBS, Producers};
+use self::names::{Names, current_type};
 use super::early_bridge;
 use super::tls::has_client_tls;
 use crate::draft::Draft;
@@ -15,18 +17,48 @@ use crate::table::{NO_SETTING, ONLY_TUNING, refuse_rest};
 
 /// The types that Skein has, with the keys of an old bridge that are the `parameters` of its action.
 const TYPES: [(&str, &str); 12] = [
-    ("clickhouse", "sql"),
+    (
+        "clickhouse",
+        "batch_value_separator sql undefined_vars_as_null",
+    ),
     ("http", "body max_retries method"),
-    ("influxdb", ""),
+    ("influxdb", "precision write_syntax"),
     ("kafka_consumer", ""),
     ("kafka_producer", "parameters"),
-    ("mongodb", ""),
+    ("mongodb", "collection payload_template"),
     ("mqtt", ""),
-    ("mysql", "sql"),
+    ("mysql", "sql undefined_vars_as_null"),
     ("pgsql", "sql"),
-    ("redis", ""),
+    ("redis", "command_template"),
     ("s3", ""),
     ("timescale", "sql"),
+];
+
+/// The sections of a connector, action or source, with the keys in them that only tune EMQX.
+const TUNING: [(&str, &str); 3] = [
+    ("parameters", "auto_reconnect reconnect_delay"),
+    ("resource_opts", "enable_batch enable_queue"),
+    (
+        "transport_options",
+        "enable_pipelining ipv6_probe max_inactive max_retries pool_size pool_type request_timeout",
+    ),
+];
+
+/// The section, the key and the default of settings that Skein has only at that default, and what it does instead.
+const UNSUPPORTED: [(&str, &str, &str, &str); 3] = [
+    (
+        "parameters",
+        "max_batch_age",
+        "infinity",
+        "see the action's `resource_opts.request_ttl`",
+    ),
+    (
+        "parameters",
+        "partitions_limit",
+        "all_partitions",
+        "Skein writes to all partitions",
+    ),
+    ("transport_options", "headers", "{}", NO_SETTING),
 ];
 
 /// In the order in which they depend on each other.
@@ -40,24 +72,32 @@ struct Integration<'a> {
     draft: &'a mut Draft,
     /// The actions and sources that were translated, as `actions.http:name`.
     kept: BTreeSet<String>,
-    producers: Producers,
+    names: Names,
+    /// The actions whose rules may select a `timestamp` of their own.
+    timed: BTreeSet<String>,
 }
 
 /// Translates the bridges, rules and schemas of `root`.
 pub(crate) fn translate(root: &mut Section, draft: &mut Draft) {
+    let names = Names::of(root);
     let mut all = Integration {
         draft,
         kept: BTreeSet::new(),
-        producers: Producers::of(root),
+        timed: databases::timed_actions(root, &names),
+        names,
     };
     for role in ROLES.into_iter().chain(["bridges"]) {
         let mut kinds = root.take_section(role);
         for (written, mut named) in kinds.take_sections() {
             let kind = current_type(&written);
             for (name, mut part) in named.take_sections() {
-                all.producers
-                    .translate((&written, &name), &mut part, all.draft);
-                let name = all.producers.name(&written, &name);
+                hosted_kafka::translate(&written, &mut part, &all.names, all.draft);
+                databases::nest_parameters(&written, &mut part);
+                let name = all.names.name(&written, &name);
+                if kind != written && !["kafka", "webhook"].contains(&written.as_str()) {
+                    let how = format!("it has become `{kind}:{name}`");
+                    all.draft.differs(&part.name(), &how);
+                }
                 match TYPES.iter().find(|(known, _)| *known == kind) {
                     None => all.draft.lost(&part.name(), NO_TYPE),
                     Some((_, keys)) if role == "bridges" => all.bridge((kind, &name), keys, part),
@@ -84,14 +124,6 @@ pub(crate) fn translate(root: &mut Section, draft: &mut Draft) {
         .drop_rest(&registry, "Skein does not have this feature");
 }
 
-fn current_type(kind: &str) -> &str {
-    match kind {
-        "kafka" | CONFLUENT | EVENT_HUBS => "kafka_producer",
-        "webhook" => "http",
-        other => other,
-    }
-}
-
 impl Integration<'_> {
     /// One connector, action or source.
     fn part(&mut self, role: &str, (kind, name): (&str, &str), mut part: Section) {
@@ -99,30 +131,15 @@ impl Integration<'_> {
         part.take("created_at");
         part.take("last_modified_at");
         part.rename("kafka", "parameters");
-        draft.drop_keys(&mut part, "reconnect_interval", ONLY_TUNING);
-        draft.drop_keys(
-            &mut part,
-            "mode",
-            "in Skein, every node has its own connections",
-        );
-        draft.drop_keys(
-            &mut part,
-            "replayq",
-            "see the action's `resource_opts.max_buffer_bytes`",
-        );
+        drop_unused(&mut part, draft);
         static_client_ids(&mut part, draft);
-        for key in ["database", "password", "username"] {
-            if part.get(key).is_number() {
-                part.insert(key, text(part.get(key)));
-            }
-        }
+        numbers_as_text(&mut part, "database password username");
         tls(&mut part, draft);
-        let mut transport = part.take_section("transport_options");
-        if !transport.fields.is_empty() {
-            tls(&mut transport, draft);
-            part.insert("transport_options", transport.fields);
-        }
         let mut parameters = part.take_section("parameters");
+        numbers_as_text(&mut parameters, "password username");
+        if kind == "influxdb" && self.timed.contains(&format!("{kind}:{name}")) {
+            databases::add_timestamps(&mut parameters);
+        }
         if parameters.take_flag("no_local") == Some(true) {
             let connector = &draft.tree()["connectors"][kind][text(part.get("connector"))];
             if supports_no_local(connector) && !text(parameters.get("topic")).starts_with("$share/")
@@ -198,7 +215,10 @@ impl Integration<'_> {
         if kind == "mqtt" {
             self.directions(name, &mut bridge, action, source);
         } else {
-            let mut parameters = bridge.take_section("parameters").fields;
+            let mut parameters = Fields::new();
+            if keys == "parameters" {
+                parameters = bridge.take_section("parameters").fields;
+            }
             parameters.extend(
                 keys.split(' ')
                     .filter_map(|key| bridge.fields.remove_entry(key)),
@@ -280,7 +300,7 @@ impl Integration<'_> {
             return is_built_in.then(|| action.clone());
         };
         let (kind, name) = id.split_once(':')?;
-        let name = self.producers.name(kind, name);
+        let name = self.names.name(kind, name);
         let id = format!("{}:{name}", current_type(kind));
         self.kept
             .contains(&format!("actions.{id}"))
@@ -291,6 +311,37 @@ impl Integration<'_> {
 /// Whether a source on an MQTT connector with these settings of Skein can have `no_local`.
 pub(crate) fn supports_no_local(connector: &Value) -> bool {
     connector["proto_ver"] == "v5" || flag(&connector["bridge_mode"]) == Some(true)
+}
+
+/// Drops the keys that EMQX saves and Skein does not have.
+fn drop_unused(part: &mut Section, draft: &mut Draft) {
+    draft.drop_keys(part, "auto_reconnect reconnect_interval", ONLY_TUNING);
+    draft.drop_keys(part, "mode", "in Skein, every node has its own connections");
+    let why = "see the action's `resource_opts.max_buffer_bytes`";
+    draft.drop_keys(part, "replayq", why);
+    for (name, tuning) in TUNING {
+        let mut section = part.take_section(name);
+        draft.drop_keys(&mut section, tuning, ONLY_TUNING);
+        for (_, key, default, why) in UNSUPPORTED.iter().filter(|it| it.0 == name) {
+            if section.take_text(key).is_some_and(|it| it != *default) {
+                draft.lost(&section.key(key), why);
+            }
+        }
+        if name == "transport_options" {
+            tls(&mut section, draft);
+        }
+        if !section.fields.is_empty() {
+            part.insert(name, section.fields);
+        }
+    }
+}
+
+fn numbers_as_text(section: &mut Section, keys: &str) {
+    for key in keys.split(' ') {
+        if section.get(key).is_number() {
+            section.insert(key, text(section.get(key)));
+        }
+    }
 }
 
 /// Later versions of EMQX write each ID as an object, which may have credentials.
