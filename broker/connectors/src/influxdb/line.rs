@@ -1,6 +1,7 @@
 //! Templates for the line protocol. Values are escaped, or refused where it has no escape.
 
 use core::fmt::Write as _;
+use core::ops::Range;
 use std::vec::IntoIter;
 
 use serde::{Deserialize, Serialize};
@@ -11,6 +12,9 @@ use utoipa::ToSchema;
 use super::ready::{is_constant, points};
 use crate::setting::Templated;
 use crate::skeleton::{Datum, HOLE, Skeleton};
+
+/// The years 1973 to 5138 in milliseconds. In another unit, these numbers are times before 1974 or out of range.
+const MILLISECONDS: Range<i128> = 100_000_000_000..100_000_000_000_000;
 
 /// Unit of the timestamps in `write_syntax`.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, ToSchema)]
@@ -40,6 +44,8 @@ struct Line {
     /// Placeholders whose members become fields.
     objects: Vec<Text>,
     timestamp: Option<Text>,
+    /// Whether the timestamp is `${timestamp}`, which is in milliseconds unless the rule replaces it.
+    has_event_time: bool,
 }
 
 /// Unescaped text with placeholders.
@@ -105,7 +111,13 @@ impl Lines {
                 continue;
             }
             let time = line.timestamp.as_ref().map(|it| it.value(output));
-            let time_ns = nanoseconds(integer(time.transpose()?.unwrap_or(Datum::Missing))?)?;
+            let mut time = integer(time.transpose()?.unwrap_or(Datum::Missing))?;
+            if let Some(time_ms) =
+                time.filter(|it| line.has_event_time && MILLISECONDS.contains(it))
+            {
+                time = Some(time_ms * 1_000_000 / self.unit_ns);
+            }
+            let time_ns = nanoseconds(time)?;
             _ = writeln!(text, "{} {fields} {time_ns}", line.series(output)?);
         }
         if text.is_empty() {
@@ -138,12 +150,21 @@ impl Line {
                 named.push((Text::new(key, holes), Field::new(value, holes)));
             }
         }
+        let timestamp = timestamp.map(|it| Text::new(it, holes));
+        let is_event_time = |Text(time): &Text| {
+            let spellings = ["${timestamp}", "${.timestamp}"].map(Templated::literal);
+            time.text == "\0"
+                && spellings
+                    .iter()
+                    .any(|it| time.fields.contains(it.template()))
+        };
         Ok(Self {
             measurement,
             tags,
             fields: named,
             objects,
-            timestamp: timestamp.map(|it| Text::new(it, holes)),
+            has_event_time: timestamp.as_ref().is_some_and(is_event_time),
+            timestamp,
         })
     }
 
@@ -354,6 +375,26 @@ mod tests {
         let syntax = r#"m\ 1 a=${n},b=${f}i,c=${s},d=${s}u,e=${b},f=${m},g="${n}, =",h=5i ${n}"#;
         let line = r#"m\ 1 a=2,b=3i,c="4",d=4u,e=true,f="{\"a\":1}",g="2, =",h=5i 2000000"#;
         assert_eq!(render(syntax, &fields).unwrap(), format!("{line}\n"));
+    }
+
+    #[test]
+    fn the_field_timestamp_may_be_in_milliseconds_with_every_precision() {
+        let (time_ms, time_ns) = (1_704_067_200_123_i64, 1_704_067_200_123_000_000_i64);
+        let whole_ns = 1_704_067_200_000_000_000;
+        for (syntax, precision, time, expected) in [
+            ("m v=1 ${timestamp}", Precision::Ns, time_ms, time_ns),
+            ("m v=1 ${.timestamp}", Precision::Us, time_ms, time_ns),
+            ("m v=1 ${timestamp}", Precision::S, time_ms, whole_ns),
+            ("m v=1 ${timestamp}", Precision::S, 1_704_067_200, whole_ns),
+            ("m v=1 ${timestamp}", Precision::Ns, time_ns, time_ns),
+            ("m v=1 ${timestamp}000", Precision::Us, time_ms, time_ns),
+            ("m v=1 ${other}", Precision::Ns, time_ms, time_ms),
+        ] {
+            let lines = Lines::new(&Templated::literal(syntax), precision).unwrap();
+            let fields = json!({"timestamp": time, "other": time});
+            let line = with_output(&fields, |output| lines.render(output, 7));
+            assert_eq!(line.unwrap(), format!("m v=1 {expected}\n"), "{syntax}");
+        }
     }
 
     #[test]
