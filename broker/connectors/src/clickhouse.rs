@@ -1,4 +1,6 @@
-//! `ClickHouse`, through its HTTP interface with the format `JSONEachRow`.
+//! `ClickHouse`, through its HTTP interface with the format `JSONEachRow`, or `Values` for expressions.
+
+mod values;
 
 use core::hash::{BuildHasher as _, Hash as _, Hasher as _};
 use core::num::NonZeroU8;
@@ -19,6 +21,7 @@ use crate::setting::{Interval, Secret, Templated, Tls};
 use crate::skeleton::{HOLE, Skeleton};
 use crate::sql_text::{find_word, mask};
 use crate::{Entry, Error};
+use values::Values;
 
 /// Error codes for a value that cannot be parsed, converted, computed or stored, or that a
 /// constraint refuses.
@@ -26,6 +29,9 @@ const REJECTED_CODES: [u32; 26] = [
     6, 25, 26, 27, 38, 41, 53, 69, 70, 72, 117, 128, 130, 131, 153, 190, 321, 349, 376, 395, 407,
     467, 469, 675, 676, 691,
 ];
+
+/// Error codes for an expression in `VALUES` that cannot be evaluated with the types of one row's values.
+const EXPRESSION_CODES: [u32; 5] = [36, 43, 44, 62, 386];
 
 /// Parts of messages whose codes have other causes too. A smaller batch has fewer partitions.
 const REJECTED_TEXTS: [&str; 2] = ["(at row ", "Too many partitions for single INSERT"];
@@ -75,7 +81,7 @@ const fn default_connect_timeout() -> Interval {
 #[serde(deny_unknown_fields)]
 pub(crate) struct ClickHouseParameters {
     /// `INSERT INTO table FORMAT JSONEachRow` and an optional JSON template (default: the whole
-    /// output), or `INSERT INTO table (columns) VALUES (values)` without expressions.
+    /// output), or `INSERT INTO table (columns) VALUES (values)`.
     sql: Templated,
 }
 
@@ -186,9 +192,15 @@ impl Session {
 #[derive(Debug)]
 pub(crate) struct ClickHouseAction {
     query: String,
-    row: JsonTemplate,
+    row: RowTemplate,
     inflight: usize,
     name: String,
+}
+
+#[derive(Debug)]
+enum RowTemplate {
+    Json(JsonTemplate),
+    Values(Values),
 }
 
 /// A rendered output.
@@ -206,9 +218,9 @@ impl Action for ClickHouseAction {
     type Item = Row;
 
     fn new(parameters: ClickHouseParameters, connector: &ClickHouse) -> Result<Self, Error> {
-        let (insert, row) = compile(&parameters.sql).map_err(|error| Error::new("sql", error))?;
+        let (query, row) = compile(&parameters.sql).map_err(|error| Error::new("sql", error))?;
         Ok(Self {
-            query: format!("{insert}FORMAT JSONEachRow"),
+            query,
             row,
             inflight: connector
                 .settings
@@ -233,27 +245,32 @@ impl Action for ClickHouseAction {
     }
 
     fn render(&self, output: &Output<'_>, entry: &Entry) -> Result<Row, String> {
+        let line = match &self.row {
+            RowTemplate::Json(template) => template.render(output),
+            RowTemplate::Values(template) => template.render(output),
+        };
         Ok(Row {
-            line: self.row.render(output)? + "\n",
+            line: line? + "\n",
             origin: (entry.sequence, entry.created_ms),
         })
     }
 
     async fn send(&self, session: &Session, rows: &[Row]) -> Result<(), Failure> {
         let data = || rows.iter().map(|row| row.line.as_str()).collect::<String>();
+        let classify = |message| failure(message, matches!(self.row, RowTemplate::Values(_)));
         if session.takes_tokens.load(Ordering::Relaxed) {
             let token = format!("{}:{}:{:016x}", session.node, self.name, fingerprint(rows));
             match session.post(&self.query, &[(TOKEN, &token)], data()).await {
                 Err(error) if error.starts_with(UNKNOWN_SETTING) && error.contains(TOKEN) => {
                     session.takes_tokens.store(false, Ordering::Relaxed);
                 }
-                posted => return posted.map_err(failure),
+                posted => return posted.map_err(classify),
             }
         }
         // A repeated batch is better than a lost one.
         let settings = [("insert_deduplicate", "0")];
         let posted = session.post(&self.query, &settings, data()).await;
-        posted.map_err(failure)
+        posted.map_err(classify)
     }
 
     async fn check(&self, session: &Session) -> Result<(), String> {
@@ -270,35 +287,42 @@ fn fingerprint(rows: &[Row]) -> u64 {
     hasher.finish()
 }
 
-/// The statement up to `FORMAT` or `VALUES`, and the template of a row.
-fn compile(sql: &Templated) -> Result<(String, JsonTemplate), String> {
+/// The statement without its data, and the template of a row.
+fn compile(sql: &Templated) -> Result<(String, RowTemplate), String> {
     let Skeleton { text, fields } = Skeleton::new(sql)?;
     let masked = mask(&text, true);
     let format = find_word(&masked, "JSONEACHROW").and_then(|at| {
         let before = masked[..at].trim_end().strip_suffix("FORMAT")?;
         Some((before.len(), at + "JSONEACHROW".len()))
     });
-    let (insert, row) = if let Some((start, end)) = format {
-        (&text[..start], text[end..].to_owned())
-    } else {
-        let (insert, values) = text.split_at(find_word(&masked, "VALUES").ok_or(FORMS)?);
-        (insert, values_as_json(insert, values)?)
-    };
+    let values = || find_word(&masked, "VALUES").map(|at| (at, at + "VALUES".len()));
+    let (start, end) = format.or_else(values).ok_or(FORMS)?;
+    let (insert, data) = (&text[..start], &text[end..]);
     if !masked.trim_start().starts_with("INSERT") || insert.contains(HOLE) {
         return Err(FORMS.to_owned());
     }
-    let row = if row.trim().is_empty() {
-        Skeleton::new(&Templated::literal("${.}"))?
-    } else {
-        Skeleton { text: row, fields }
+    let json = match format {
+        Some(_) => Some(data.to_owned()),
+        None => values_as_json(insert, data),
     };
-    Ok((insert.to_owned(), JsonTemplate::new(row)?))
+    let row = match json {
+        Some(text) if text.trim().is_empty() => Skeleton::new(&Templated::literal("${.}"))?,
+        Some(text) => Skeleton { text, fields },
+        None => {
+            let values = RowTemplate::Values(Values::new(data, fields)?);
+            return Ok((text[..end].to_owned(), values));
+        }
+    };
+    let json = RowTemplate::Json(JsonTemplate::new(row)?);
+    Ok((format!("{insert}FORMAT JSONEachRow"), json))
 }
 
-fn values_as_json(insert: &str, values: &str) -> Result<String, String> {
-    let (columns, values) = (list(insert).ok_or(FORMS)?, list(values).ok_or(FORMS)?);
+/// The row as a JSON template, if its columns are named and it has no expressions. The server parses that
+/// form faster, and converts each value to the type of its column.
+fn values_as_json(insert: &str, values: &str) -> Option<String> {
+    let (columns, values) = (list(insert)?, list(values)?);
     if columns.len() != values.len() {
-        return Err("the numbers of columns and values differ".to_owned());
+        return None;
     }
     let mut members = Vec::new();
     for (column, value) in columns.into_iter().zip(values) {
@@ -308,19 +332,14 @@ fn values_as_json(insert: &str, values: &str) -> Result<String, String> {
         let value = match string {
             Some(text) if !text.contains(['\\', '\'']) => quoted(text).replace(r"\u0000", "\0"),
             None if value == "\0" || value.parse::<f64>().is_ok() => value.to_owned(),
-            _ => {
-                return Err(format!(
-                    "the value of {column} must be a placeholder, a number or a string without \
-                     escapes: compute other values in the rule"
-                ));
-            }
+            _ => return None,
         };
         members.push(format!(
             "{}:{value}",
             quoted(column.trim_matches(['`', '"']))
         ));
     }
-    Ok(format!("{{{}}}", members.join(",")))
+    Some(format!("{{{}}}", members.join(",")))
 }
 
 /// The items between the outer parentheses of `sql`.
@@ -340,10 +359,11 @@ fn list(sql: &str) -> Option<Vec<&str>> {
     Some(items.collect())
 }
 
-fn failure(message: String) -> Failure {
+fn failure(message: String, has_expressions: bool) -> Failure {
     let code = message.strip_prefix("Code: ");
     let code = code.and_then(|it| it.split(['.', ',']).next()?.parse().ok());
     if code.is_some_and(|code| REJECTED_CODES.contains(&code))
+        || code.is_some_and(|code| has_expressions && EXPRESSION_CODES.contains(&code))
         || REJECTED_TEXTS.iter().any(|text| message.contains(text))
         || message.starts_with("HTTP 413")
     {
@@ -366,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn every_form_becomes_json_each_row() {
+    fn a_row_without_expressions_is_sent_as_json() {
         for (sql, query, row) in [
             (
                 "insert into t format JSONEachRow",
@@ -392,12 +412,35 @@ mod tests {
     }
 
     #[test]
+    fn a_placeholder_in_an_expression_is_one_literal() {
+        let action = insert("INSERT INTO t VALUES (f(1-${v}), '${v}', 'it''s ${v}');").unwrap();
+        assert_eq!(action.query, "INSERT INTO t VALUES");
+        for (value, bare, whole, part) in [
+            (json!(-3), "-3", "'-3'", "-3"),
+            (json!("2.5"), "2.5", "'2.5'", "2.5"),
+            (json!("007"), "'007'", "'007'", "007"),
+            (json!("now()"), "'now()'", "'now()'", "now()"),
+            (json!(r"\'),("), r"'\\\'),('", r"'\\\'),('", r"\\\'),("),
+            (json!([1, "'"]), r"[1,'\'']", r#"'[1,"\'"]'"#, r#"[1,"\'"]"#),
+            (json!(null), "NULL", "NULL", "null"),
+        ] {
+            let row = render(&action, &json!({"v": value})).unwrap();
+            let expected = format!("(f(1- {bare} ), {whole}, 'it''s {part}')\n");
+            assert_eq!(row.line, expected);
+        }
+    }
+
+    #[test]
     fn a_statement_that_would_need_text_substitution_is_refused() {
         for sql in [
             "INSERT INTO ${table} FORMAT JSONEachRow",
-            "INSERT INTO t VALUES (${a})",
-            "INSERT INTO t (a) VALUES (f(${a}, 1))",
-            "INSERT INTO t (a) VALUES (${a}), (${b})",
+            "INSERT INTO t VALUES ${a}",
+            r"INSERT INTO t VALUES ('\${a}')",
+            "INSERT INTO t VALUES ('${a})",
+            "INSERT INTO t VALUES (f(/* ${a} */ 1))",
+            "INSERT INTO t VALUES (1 -- '\n, ${a} -- '\n)",
+            "INSERT INTO t VALUES (`${a}`)",
+            "INSERT INTO t VALUES ($x$ ${a} $x$)",
             "INSERT INTO t FORMAT CSV ${a}",
             "SELECT 1 FORMAT JSONEachRow",
         ] {
@@ -426,7 +469,7 @@ mod tests {
             ("Code: 516. DB::Exception: Authentication failed", false),
             ("HTTP 502 Bad Gateway: ", false),
         ] {
-            let failure = failure(message.to_owned());
+            let failure = failure(message.to_owned(), false);
             assert_eq!(
                 matches!(failure, Failure::Rejected(_)),
                 is_rejected,
