@@ -1,5 +1,6 @@
 //! The `MongoDB` action: one document per message.
 
+use core::sync::atomic::{AtomicU64, Ordering};
 use std::hash::{BuildHasher as _, RandomState};
 
 use async_trait::async_trait;
@@ -37,6 +38,7 @@ const REJECTED_CODES: [i32; 22] = [
 ];
 
 const DUPLICATE_KEY: i32 = 11_000;
+const UNAUTHORIZED: i32 = 13;
 
 /// The documents to insert.
 #[derive(Debug, Deserialize, Serialize, ToSchema)]
@@ -68,6 +70,8 @@ pub(crate) struct MongoDbAction {
     document: JsonTemplate,
     /// A random number, from which generated IDs count.
     first_id: u64,
+    /// The time of the newest entry in a request that got no answer. An entry that is not newer may be stored already.
+    unconfirmed_ms: AtomicU64,
     cancellations: Cancellations,
 }
 
@@ -79,6 +83,98 @@ impl MongoDbAction {
         bytes[4..].copy_from_slice(&self.first_id.wrapping_add(entry.position).to_be_bytes());
         ObjectId::from_bytes(bytes)
     }
+
+    /// Inserts documents into one collection, and writes the result of each.
+    async fn insert(
+        &self,
+        session: &Session,
+        request: &mut ClientSession,
+        run: &[Insert],
+        results: &mut [Result<(), Failure>],
+    ) -> Result<(), Failure> {
+        let unconfirmed_ms = self.unconfirmed_ms.load(Ordering::Relaxed);
+        let mut stored = Vec::new();
+        if run.iter().any(|it| it.created_ms <= unconfirmed_ms) {
+            match stored_in_time_series(session, request, run).await {
+                Ok(ids) => stored = ids,
+                // For a user who may only insert, a repeated document is better than none.
+                Err(error) if is_unauthorized(&error.kind) => {}
+                Err(error) => return Err(Failure::Retry(error.kind.to_string())),
+            }
+        }
+        let is_stored = |id| stored.contains(&Bson::ObjectId(id));
+        let mut pending: Vec<_> = run.iter().zip(results).collect();
+        pending.retain(|(insert, _)| !insert.generated_id.is_some_and(is_stored));
+        if pending.is_empty() {
+            return Ok(());
+        }
+        let documents: Vec<_> = pending.iter().map(|it| &it.0.document).collect();
+        let name = &run[0].collection;
+        let collection = session.database.collection::<RawDocumentBuf>(name);
+        let mut unanswered = Unanswered {
+            newest_ms: run.iter().map(|it| it.created_ms).max().unwrap_or(0),
+            unconfirmed_ms: &self.unconfirmed_ms,
+        };
+        let insert = collection.insert_many(documents).ordered(false);
+        if let Err(error) = insert.session(request).await {
+            record_results(&error.kind, &mut pending)?;
+        }
+        unanswered.clear();
+        Ok(())
+    }
+}
+
+/// Records a request as unconfirmed when it fails, or when the runtime drops it at its time-out.
+struct Unanswered<'a> {
+    newest_ms: u64,
+    unconfirmed_ms: &'a AtomicU64,
+}
+
+impl Unanswered<'_> {
+    const fn clear(&mut self) {
+        self.newest_ms = 0;
+    }
+}
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        self.unconfirmed_ms
+            .fetch_max(self.newest_ms, Ordering::Relaxed);
+    }
+}
+
+/// The generated IDs of `run` that its collection has, if that is a time series, whose `_id` is not unique.
+async fn stored_in_time_series(
+    session: &Session,
+    request: &mut ClientSession,
+    run: &[Insert],
+) -> mongodb::error::Result<Vec<Bson>> {
+    let (database, name) = (&session.database, run[0].collection.as_str());
+    let command = doc! {"listCollections": 1, "filter": {"name": name}};
+    let listed = database.run_command(command).await?;
+    let Some(field) = time_field(&listed) else {
+        return Ok(Vec::new());
+    };
+    let ids: Vec<_> = run.iter().filter_map(|it| it.generated_id).collect();
+    let times = run.iter().map(|it| it.document.get_datetime(field));
+    let times: Vec<_> = times.filter_map(Result::ok).collect();
+    // The range lets the server skip most buckets.
+    let range = doc! {"$gte": times.iter().min().copied(), "$lte": times.iter().max().copied()};
+    let mut filter = doc! {"_id": {"$in": ids}};
+    filter.insert(field, range);
+    let collection = database.collection::<Document>(name);
+    collection.distinct("_id", filter).session(request).await
+}
+
+fn time_field(listed: &Document) -> Option<&str> {
+    let batch = listed.get_document("cursor").ok()?.get_array("firstBatch");
+    let options = batch.ok()?.first()?.as_document()?.get_document("options");
+    let series = options.ok()?.get_document("timeseries").ok()?;
+    series.get_str("timeField").ok()
+}
+
+fn is_unauthorized(error: &ErrorKind) -> bool {
+    matches!(error, ErrorKind::Command(error) if error.code == UNAUTHORIZED)
 }
 
 /// A document and its collection.
@@ -86,8 +182,9 @@ impl MongoDbAction {
 pub(crate) struct Insert {
     collection: String,
     document: RawDocumentBuf,
-    /// Then a duplicate `_id` means that an earlier attempt has succeeded.
-    has_generated_id: bool,
+    /// If the collection has it, an earlier attempt has succeeded.
+    generated_id: Option<ObjectId>,
+    created_ms: u64,
 }
 
 #[async_trait]
@@ -109,6 +206,7 @@ impl Action for MongoDbAction {
             collection,
             document: document.map_err(|error| Error::new("payload_template", error))?,
             first_id: RandomState::new().hash_one(0_u8),
+            unconfirmed_ms: AtomicU64::new(0),
             cancellations: Cancellations::default(),
         })
     }
@@ -122,9 +220,9 @@ impl Action for MongoDbAction {
         check_name(&collection)?;
         let members = serde_json::from_str(&self.document.render(output)?);
         let mut document = document(members.map_err(|error| error.to_string())?);
-        let has_generated_id = !document.contains_key("_id");
-        if has_generated_id {
-            document.insert("_id", self.generate_id(entry));
+        let generated_id = (!document.contains_key("_id")).then(|| self.generate_id(entry));
+        if let Some(id) = generated_id {
+            document.insert("_id", id);
         }
         let document = RawDocumentBuf::try_from(document).map_err(|error| error.to_string())?;
         if document.as_bytes().len() > DOCUMENT_BYTES_MAX {
@@ -133,7 +231,8 @@ impl Action for MongoDbAction {
         Ok(Insert {
             collection,
             document,
-            has_generated_id,
+            generated_id,
+            created_ms: entry.created_ms,
         })
     }
 
@@ -145,17 +244,10 @@ impl Action for MongoDbAction {
         let mut request = self.cancellations.guard(started);
         let mut results: Vec<Result<(), Failure>> = Vec::with_capacity(inserts.len());
         for run in inserts.chunk_by(|a, b| a.collection == b.collection) {
-            let collection = session
-                .database
-                .collection::<RawDocumentBuf>(&run[0].collection);
-            let documents: Vec<_> = run.iter().map(|insert| &insert.document).collect();
-            let insert = collection.insert_many(documents).ordered(false);
-            let inserted = insert.session(&mut *request).await;
             let start = results.len();
             results.resize(start + run.len(), Ok(()));
-            if let Err(error) = inserted
-                && let Err(failure) = record_results(&error.kind, run, &mut results[start..])
-            {
+            let inserted = self.insert(session, &mut request, run, &mut results[start..]);
+            if let Err(failure) = inserted.await {
                 results.truncate(start);
                 results.resize(inserts.len(), Err(failure));
                 break;
@@ -183,13 +275,14 @@ impl Cancel for ClientSession {
 /// Writes the result of each document, or returns why none is confirmed.
 fn record_results(
     error: &ErrorKind,
-    run: &[Insert],
-    results: &mut [Result<(), Failure>],
+    sent: &mut [(&Insert, &mut Result<(), Failure>)],
 ) -> Result<(), Failure> {
     if let ErrorKind::Command(error) = error
         && let rejected @ Failure::Rejected(_) = failure(error.code, &error.message)
     {
-        results.fill(Err(rejected));
+        for (_, result) in sent {
+            **result = Err(rejected.clone());
+        }
         return Ok(());
     }
     let ErrorKind::InsertMany(errors) = error else {
@@ -199,11 +292,11 @@ fn record_results(
         return Err(Failure::Retry(error.message.clone()));
     }
     for error in errors.write_errors.iter().flatten() {
-        if let Some((insert, result)) = run.get(error.index).zip(results.get_mut(error.index)) {
-            let is_duplicate =
-                error.code == DUPLICATE_KEY && error.message.contains(" index: _id_ ");
-            if !(is_duplicate && insert.has_generated_id) {
-                *result = Err(failure(error.code, &error.message));
+        if let Some((insert, result)) = sent.get_mut(error.index) {
+            // The message shows the duplicate key, and for a clustered collection no index.
+            let is_key = |id: ObjectId| error.message.contains(&id.to_hex());
+            if !(error.code == DUPLICATE_KEY && insert.generated_id.is_some_and(is_key)) {
+                **result = Err(failure(error.code, &error.message));
             }
         }
     }
@@ -305,15 +398,17 @@ mod tests {
     fn a_repeated_insert_succeeds_unless_the_id_is_from_the_message() {
         let documents = [json!({}), json!({"_id": 1}), json!({}), json!({})];
         let run = documents.map(|it| insert(&json!({"c": "a", "d": it})).unwrap());
-        let duplicate = "E11000 duplicate key error collection: d.a index: _id_ dup key";
+        let duplicate = "E11000 duplicate key error collection: d.a";
+        let id = run[0].generated_id.unwrap();
         let errors = doc! {"writeErrors": [
-            {"index": 0, "code": 11_000, "errmsg": duplicate},
-            {"index": 1, "code": 11_000, "errmsg": duplicate},
+            {"index": 0, "code": 11_000, "errmsg": format!("{duplicate} dup key: {{ _id: ObjectId('{id}') }}")},
+            {"index": 1, "code": 11_000, "errmsg": format!("{duplicate} index: _id_ dup key: {{ _id: 1 }}")},
             {"index": 2, "code": 10_107, "errmsg": "not primary"},
         ]};
         let error = ErrorKind::InsertMany(deserialize_from_document(errors).unwrap());
         let mut results = vec![Ok(()); 4];
-        record_results(&error, &run, &mut results).unwrap();
+        let mut sent: Vec<_> = run.iter().zip(&mut results).collect();
+        record_results(&error, &mut sent).unwrap();
         assert!(matches!(
             results[..],
             [

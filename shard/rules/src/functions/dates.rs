@@ -72,8 +72,8 @@ const FUNCTIONS: &[Function] = &[
     ),
     function(
         "mongo_date([time[, unit]])",
-        "A Unix time (by default in milliseconds) or the current time, as the text of a MongoDB \
-         date.",
+        "A Unix time (by default in milliseconds) or the current time, as a map that the MongoDB \
+         action stores as a date.",
         "mongo_date(86400500)",
         mongo_date,
     ),
@@ -189,6 +189,9 @@ fn mongo_date<'a>(call: &Call<'a>) -> Result<Value<'a>> {
     } else {
         MILLISECOND_NS
     };
-    let format = b"ISODate(%Y-%m-%dT%H:%M:%S.%3NZ)";
-    formatted(call, time_ns(call, 0, unit_ns)?, Offset::UTC, format)
+    let time_ms = time_ns(call, 0, unit_ns)?.div_euclid(MILLISECOND_NS);
+    if i64::try_from(time_ms).is_err() {
+        return Err(call.invalid("the time is out of range"));
+    }
+    call.cx.map([("$date", Value::Integer(time_ms))])
 }
