@@ -184,6 +184,10 @@ pub enum Failure {
     Throttled(String, Duration),
     /// Like `Retry`, but the target is known to take nothing at all. So the batch is not halved.
     Unavailable(String),
+    /// The part of the target that the item goes to, such as a partition, takes nothing for now.
+    ///
+    /// The item's client waits, and the others go on. It is never held against the item.
+    Delayed(String),
     /// The target will never take one or more of the items.
     ///
     /// The batch is halved and sent again until the rejected items are alone. So the target should
@@ -208,7 +212,7 @@ impl Failure {
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Retry(_) | Self::Unavailable(_) => true,
-            Self::Rejected(_) | Self::Throttled(..) => false,
+            Self::Rejected(_) | Self::Throttled(..) | Self::Delayed(_) => false,
             Self::Each(results) => results.iter().any(|it| matches!(it, Err(Self::Retry(_)))),
         }
     }

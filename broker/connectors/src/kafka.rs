@@ -2,7 +2,10 @@
 
 mod client;
 mod consumer;
+mod layout;
+mod outbox;
 mod producer;
+mod queue;
 mod record;
 
 use broker_net::Trust;
@@ -173,8 +176,8 @@ impl Connector for Kafka {
     }
 
     async fn check(&self, session: &Session) -> Result<(), String> {
-        let topic = self.health_check_topic.clone();
-        let state = session.probe.topic_error(topic, self.metadata_timeout);
+        let topic = &self.health_check_topic;
+        let state = session.probe.fetch_layout(topic, self.metadata_timeout);
         state.await.map(drop)
     }
 }

@@ -1,24 +1,46 @@
 //! Clients of librdkafka, whose creation, metadata requests and destruction all block.
 
 use core::ops::Deref;
+use core::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use core::time::Duration;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use rdkafka::config::RDKafkaLogLevel;
-use rdkafka::consumer::ConsumerContext;
+use rdkafka::consumer::{BaseConsumer, ConsumerContext, Rebalance};
 use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
-use rdkafka::producer::{FutureProducer, Producer as _};
+use rdkafka::message::{Header, OwnedHeaders};
+use rdkafka::metadata::{MetadataPartition, MetadataTopic};
+use rdkafka::producer::{DeliveryFuture, FutureProducer, FutureRecord, Producer as _};
 use rdkafka::{ClientConfig, ClientContext};
+use tokio::time::Instant;
+
+use super::layout::Layout;
+use super::record::Record;
 
 /// Topics after which a producer is replaced: the library never forgets one, even a missing one.
 const TOPICS_MAX: usize = 4096;
 
-/// Keeps the last connection error. A request that fails because of it only reports a time-out.
+/// Failed batches after which a producer is replaced: each takes one of its 32,767 epochs.
+const FAILED_BATCHES_MAX: u32 = 10_000;
+
+/// How long it takes a producer to notice a new partition.
+const LAYOUT_LIFETIME: Duration = Duration::from_mins(1);
+
+/// Receives the callbacks of a client.
 #[derive(Clone, Default)]
-pub(super) struct Context(Arc<Mutex<Option<String>>>);
+pub(super) struct Context {
+    /// The last connection error. A request that fails because of it only reports a time-out.
+    last_error: Arc<Mutex<Option<String>>>,
+    is_member: Arc<AtomicBool>,
+}
 
 impl Context {
+    /// Whether the consumer has joined its group and got an assignment, which may be empty.
+    pub(super) fn is_member(&self) -> bool {
+        self.is_member.load(Ordering::Relaxed)
+    }
+
     /// Describes an error. A generic one is replaced by the last connection error.
     pub(super) fn explain(&self, error: &KafkaError) -> String {
         use RDKafkaErrorCode as Code;
@@ -31,7 +53,7 @@ impl Context {
                     | Code::MessageTimedOut
             )
         );
-        match lock(&self.0).as_ref().filter(|_| is_vague) {
+        match lock(&self.last_error).as_ref().filter(|_| is_vague) {
             Some(reason) => reason.clone(),
             None => describe(error),
         }
@@ -43,12 +65,17 @@ impl ClientContext for Context {
 
     fn error(&self, error: KafkaError, reason: &str) {
         if error.rdkafka_error_code() != Some(RDKafkaErrorCode::AllBrokersDown) {
-            *lock(&self.0) = Some(reason.to_owned());
+            *lock(&self.last_error) = Some(reason.to_owned());
         }
     }
 }
 
-impl ConsumerContext for Context {}
+impl ConsumerContext for Context {
+    fn post_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
+        let is_member = matches!(rebalance, Rebalance::Assign(_));
+        self.is_member.store(is_member, Ordering::Relaxed);
+    }
+}
 
 /// A client that is destroyed on a thread of its own.
 pub(super) struct Detached<T: Send + 'static>(Option<T>);
@@ -76,11 +103,16 @@ impl<T: Send + 'static> Drop for Detached<T> {
     }
 }
 
+/// The layout of a topic, or the brokers' error for it.
+pub(super) type TopicState = Result<Arc<Layout>, RDKafkaErrorCode>;
+
 /// A producer.
 pub(super) struct Producer {
-    pub(super) client: Arc<Detached<FutureProducer<Context>>>,
+    client: Arc<Detached<FutureProducer<Context>>>,
     pub(super) context: Context,
-    topics: Mutex<BTreeSet<String>>,
+    /// The topics that it has asked for, and when.
+    topics: Mutex<BTreeMap<String, (TopicState, Instant)>>,
+    failed_batches: AtomicU32,
 }
 
 impl Producer {
@@ -92,40 +124,89 @@ impl Producer {
             client: Arc::new(blocking(&context, create).await?),
             context,
             topics: Mutex::default(),
+            failed_batches: AtomicU32::new(0),
         })
     }
 
     /// What the brokers report for `topic`. It is an error if none of them answers.
-    pub(super) async fn topic_error(
+    pub(super) async fn fetch_layout(
         &self,
-        topic: String,
+        topic: &str,
         timeout: Duration,
-    ) -> Result<Option<RDKafkaErrorCode>, String> {
-        let producer = Arc::clone(&self.client);
-        let error = blocking(&self.context, move || {
-            let metadata = producer.client().fetch_metadata(Some(&topic), timeout)?;
-            let error = metadata
-                .topics()
-                .iter()
-                .find_map(rdkafka::metadata::MetadataTopic::error);
-            Ok(error.map(Into::into))
+    ) -> Result<TopicState, String> {
+        let (producer, name) = (Arc::clone(&self.client), topic.to_owned());
+        let state = blocking(&self.context, move || {
+            let metadata = producer.client().fetch_metadata(Some(&name), timeout)?;
+            let found = metadata.topics().first();
+            Ok(found.map_or(Err(RDKafkaErrorCode::UnknownTopic), layout_of))
         });
-        let error = error.await?;
-        *lock(&self.context.0) = None;
-        Ok(error)
+        let state: TopicState = state.await?;
+        *lock(&self.context.last_error) = None;
+        lock(&self.topics).insert(topic.to_owned(), (state.clone(), Instant::now()));
+        Ok(state)
     }
 
-    /// Counts `topic` against the limit.
-    pub(super) fn track_topic(&self, topic: &str) {
-        let mut topics = lock(&self.topics);
-        if !topics.contains(topic) {
-            topics.insert(topic.to_owned());
+    /// Like [`Producer::fetch_layout`], but a known layout is used while it is recent or no broker answers.
+    pub(super) async fn layout(
+        &self,
+        topic: &str,
+        timeout: Duration,
+    ) -> Result<TopicState, String> {
+        let mut known = None;
+        if let Some((Ok(layout), asked_at)) = lock(&self.topics).get_mut(topic) {
+            if asked_at.elapsed() < LAYOUT_LIFETIME {
+                return Ok(Ok(Arc::clone(layout)));
+            }
+            *asked_at = Instant::now();
+            known = Some(Arc::clone(layout));
         }
+        let fetched = self.fetch_layout(topic, timeout).await;
+        fetched.or_else(|error| known.map(Ok).ok_or(error))
+    }
+
+    /// Passes a record to librdkafka.
+    pub(super) fn enqueue(&self, record: &Record, partition: i32) -> KafkaResult<DeliveryFuture> {
+        let add = |headers: OwnedHeaders, (key, value): &(String, Vec<u8>)| {
+            let value = Some(value);
+            headers.insert(Header { key, value })
+        };
+        let headers = (!record.headers.is_empty())
+            .then(|| record.headers.iter().fold(OwnedHeaders::new(), add));
+        let enqueued = self.client.send_result(FutureRecord {
+            topic: &record.topic,
+            partition: Some(partition),
+            payload: record.value.as_ref(),
+            key: record.key.as_ref(),
+            timestamp: Some(record.timestamp),
+            headers,
+        });
+        enqueued.map_err(|(error, _)| error)
+    }
+
+    pub(super) fn count_failed_batch(&self) {
+        self.failed_batches.fetch_add(1, Ordering::Relaxed);
     }
 
     fn is_usable(&self) -> bool {
-        self.client.client().fatal_error().is_none() && lock(&self.topics).len() <= TOPICS_MAX
+        self.client.client().fatal_error().is_none()
+            && lock(&self.topics).len() <= TOPICS_MAX
+            && self.failed_batches.load(Ordering::Relaxed) <= FAILED_BATCHES_MAX
     }
+}
+
+fn layout_of(topic: &MetadataTopic) -> TopicState {
+    if let Some(error) = topic.error() {
+        return Err(error.into());
+    }
+    let partitions = i32::try_from(topic.partitions().len())
+        .ok()
+        .filter(|&it| it > 0);
+    let available = topic.partitions().iter().filter(|it| it.leader() >= 0);
+    Ok(Arc::new(Layout {
+        topic: topic.name().into(),
+        partitions: partitions.ok_or(RDKafkaErrorCode::LeaderNotAvailable)?,
+        available: available.map(MetadataPartition::id).collect(),
+    }))
 }
 
 /// The producers of a connection. Each action has its own, because their settings differ.
@@ -165,6 +246,6 @@ fn describe(error: &KafkaError) -> String {
     code.map_or_else(|| error.to_string(), |code| code.to_string())
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

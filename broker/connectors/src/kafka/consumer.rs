@@ -17,6 +17,7 @@ use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
 use rdkafka::{ClientConfig, Message, Offset, Timestamp, TopicPartitionList};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tokio::time::timeout;
 use utoipa::ToSchema;
 
 use super::client::{Context, Detached, blocking};
@@ -46,6 +47,16 @@ const TRANSIENT: [Code; 4] = [
     Code::OperationTimedOut,
     Code::Resolve,
 ];
+
+/// The answers to a commit by a consumer that is not a member of a group that has some.
+const NOT_A_MEMBER: [Code; 3] = [
+    Code::UnknownMemberId,
+    Code::IllegalGeneration,
+    Code::RebalanceInProgress,
+];
+
+/// How often a consumer that joins its group looks for its assignment.
+const JOIN_POLL: Duration = Duration::from_millis(200);
 
 type Consumer = StreamConsumer<Context>;
 
@@ -139,16 +150,11 @@ impl Source for KafkaSource {
         _: &Session,
         inlet: &dyn Inlet,
     ) -> Result<Infallible, String> {
-        let (context, config) = (Context::default(), self.config(kafka, inlet.name()));
-        let (shared, topic) = (context.clone(), self.topic.clone());
-        let (start, timeout) = (self.offset_reset_policy, kafka.metadata_timeout);
-        let consumer = blocking(&context, move || {
-            let consumer: Consumer = config.create_with_context(shared)?;
-            let consumer = Arc::new(Detached::new(consumer));
-            commit_start(&consumer, &topic, start, timeout)?;
-            consumer.subscribe(&[&topic]).map(|()| consumer)
-        });
-        let consumer = consumer.await?;
+        let config = self.config(kafka, inlet.name());
+        self.position_group(&config, kafka.metadata_timeout).await?;
+        let (consumer, context) = open(&config).await?;
+        let subscribed = consumer.subscribe(&[&self.topic]);
+        subscribed.map_err(|error| context.explain(&error))?;
         inlet.ready();
         loop {
             let received = self.receive(&consumer).await;
@@ -173,7 +179,7 @@ impl KafkaSource {
         config
             .set("group.id", group.unwrap_or_else(|| format!("skein-{name}")))
             // This applies to a new partition and to an offset that retention has removed, where
-            // `latest` would skip records. `commit_start` positions a new group.
+            // `latest` would skip records. `position_group` positions a new group.
             .set("auto.offset.reset", "earliest")
             .set("topic.metadata.refresh.interval.ms", METADATA_REFRESH_MS)
             .set("enable.auto.offset.store", "false")
@@ -190,6 +196,40 @@ impl KafkaSource {
             .set("fetch.queue.backoff.ms", "20")
             .set("session.timeout.ms", SESSION_TIMEOUT_MS);
         config
+    }
+
+    /// Checks the topic. With `latest`, commits the end of each partition if the group has no offset for the topic.
+    ///
+    /// One commit covers all partitions, because a partition without an offset counts as new and is read from its start.
+    async fn position_group(&self, config: &ClientConfig, limit: Duration) -> Result<(), String> {
+        let (consumer, context) = open(config).await?;
+        let (client, topic, start) = (
+            Arc::clone(&consumer),
+            self.topic.clone(),
+            self.offset_reset_policy,
+        );
+        let ends = blocking(&context, move || {
+            start_offsets(&client, &topic, start, limit)
+        });
+        let Some(ends) = ends.await? else {
+            return Ok(());
+        };
+        let commit = || {
+            let (client, ends) = (Arc::clone(&consumer), ends.clone());
+            blocking(&context, move || commit_start(&client, &ends, limit))
+        };
+        if commit().await? {
+            return Ok(());
+        }
+        // Only a member may commit now. This consumer joins for that alone, and discards what it receives.
+        let subscribed = consumer.subscribe(&[&self.topic]);
+        subscribed.map_err(|error| context.explain(&error))?;
+        while !(context.is_member() && commit().await?) {
+            if let Ok(Err(error)) = timeout(JOIN_POLL, self.receive(&consumer)).await {
+                return Err(context.explain(&error));
+            }
+        }
+        Ok(())
     }
 
     /// Waits for a record, and adds those that have already arrived. Also returns the last offset
@@ -256,15 +296,26 @@ impl KafkaSource {
     }
 }
 
-/// Checks the topic. With `latest`, commits the end of each partition if the group has no offset yet.
-fn commit_start(
+async fn open(config: &ClientConfig) -> Result<(Arc<Detached<Consumer>>, Context), String> {
+    let context = Context::default();
+    let (config, shared) = (config.clone(), context.clone());
+    let consumer = blocking(&context, move || {
+        let consumer: Consumer = config.create_with_context(shared)?;
+        Ok(Arc::new(Detached::new(consumer)))
+    });
+    let consumer = consumer.await?;
+    Ok((consumer, context))
+}
+
+/// The ends of the partitions, if the group is to start there. It is an error if the topic is missing.
+fn start_offsets(
     consumer: &Consumer,
     topic: &str,
     start: Start,
-    timeout: Duration,
-) -> KafkaResult<()> {
+    limit: Duration,
+) -> KafkaResult<Option<TopicPartitionList>> {
     let (mut partitions, mut ends) = (TopicPartitionList::new(), TopicPartitionList::new());
-    for found in consumer.fetch_metadata(Some(topic), timeout)?.topics() {
+    for found in consumer.fetch_metadata(Some(topic), limit)?.topics() {
         if let Some(error) = found.error() {
             return Err(KafkaError::MetadataFetch(error.into()));
         }
@@ -272,25 +323,40 @@ fn commit_start(
             partitions.add_partition(topic, partition.id());
         }
     }
-    if start == Start::Earliest {
-        return Ok(());
+    if start == Start::Earliest || !is_new_group(consumer, &partitions, limit)? {
+        return Ok(None);
     }
-    let committed = consumer.committed_offsets(partitions, timeout)?;
-    let committed = committed.elements();
-    if committed.is_empty() || committed.iter().any(|it| it.offset() != Offset::Invalid) {
-        return Ok(());
-    }
-    for partition in committed {
-        let (_, end) = consumer.fetch_watermarks(topic, partition.partition(), timeout)?;
+    for partition in partitions.elements() {
+        let (_, end) = consumer.fetch_watermarks(topic, partition.partition(), limit)?;
         ends.add_partition_offset(topic, partition.partition(), Offset::Offset(end))?;
     }
-    match consumer.commit(&ends, CommitMode::Sync) {
-        // The group already has members, and only they may commit.
-        Err(KafkaError::ConsumerCommit(
-            Code::UnknownMemberId | Code::IllegalGeneration | Code::RebalanceInProgress,
-        )) => Ok(()),
-        result => result,
+    Ok(Some(ends))
+}
+
+/// Commits `ends` unless another node was first. Returns false if the group takes commits only from its members.
+fn commit_start(
+    consumer: &Consumer,
+    ends: &TopicPartitionList,
+    limit: Duration,
+) -> KafkaResult<bool> {
+    if !is_new_group(consumer, ends, limit)? {
+        return Ok(true);
     }
+    match consumer.commit(ends, CommitMode::Sync) {
+        Err(KafkaError::ConsumerCommit(code)) if NOT_A_MEMBER.contains(&code) => Ok(false),
+        result => result.map(|()| true),
+    }
+}
+
+/// Whether the group has no offset for any of `partitions`.
+fn is_new_group(
+    consumer: &Consumer,
+    partitions: &TopicPartitionList,
+    limit: Duration,
+) -> KafkaResult<bool> {
+    let committed = consumer.committed_offsets(partitions.clone(), limit)?;
+    let committed = committed.elements();
+    Ok(!committed.is_empty() && committed.iter().all(|it| it.offset() == Offset::Invalid))
 }
 
 #[cfg(test)]
@@ -300,10 +366,10 @@ mod tests {
     use serde_json::json;
     use tokio::sync::{Mutex, Notify};
 
-    use super::super::{KafkaAction, mock_cluster};
+    use super::super::mock_cluster;
     use super::*;
-    use crate::contract::{Action as _, Connector as _, Identity};
-    use crate::harness::{action, connector, render};
+    use crate::contract::{Connector as _, Identity};
+    use crate::harness::connector;
 
     /// Fails as a broker does that cannot store the messages.
     #[derive(Default)]
@@ -331,11 +397,11 @@ mod tests {
         let settings = json!({"bootstrap_hosts": cluster.bootstrap_servers()});
         let kafka: Kafka = connector(&settings).unwrap();
         let session = kafka.connect(&Identity::default()).await.unwrap();
-        let parameters = json!({"topic": "t", "message": {"value": "${n}"}});
-        let action: KafkaAction = action(&settings, &parameters).unwrap();
+        let producer: FutureProducer = kafka.config.create().unwrap();
         let produce = async |n: u8| {
-            let record = render(&action, &json!({"n": n})).unwrap();
-            action.send(&session, &[record]).await.unwrap();
+            let payload = n.to_string();
+            let record = FutureRecord::<(), _>::to("t").payload(&payload);
+            producer.send(record, Duration::ZERO).await.unwrap();
         };
         let source: KafkaSource = serde_json::from_value(json!({"topic": "t"})).unwrap();
         produce(1).await;
@@ -374,7 +440,7 @@ mod tests {
         let session = kafka.connect(&Identity::default()).await.unwrap();
         let inlet = Failing::default();
         let run = source.run(&kafka, &session, &inlet);
-        let ended = tokio::time::timeout(Duration::from_secs(40), run).await;
+        let ended = timeout(Duration::from_secs(40), run).await;
         assert_eq!(ended.expect("a record arrives").unwrap_err(), "disk full");
         inlet.1.into_inner().remove(0)
     }

@@ -194,7 +194,13 @@ impl Schedule {
             if let Some((key, index)) = repeat {
                 self.client(key).remove(index);
             }
+            let was_delayed =
+                client.is_some_and(|key| core::mem::take(&mut self.client(key).is_delayed));
             self.resume(client, now, is_confirmed);
+            if was_delayed {
+                // Those that wait for another part of the target are delayed again.
+                self.recover(|it| it.is_delayed && !it.has_strikes(), now);
+            }
             // Nothing else succeeded while it failed, so that was an outage.
             let history = history.filter(|_| is_confirmed && request.repeats == Some(0));
             if history.is_some_and(|it| it.strikes == 0 && now >= it.since + OUTAGE_PAUSE_MAX) {
@@ -213,6 +219,8 @@ impl Schedule {
             self.throttle(request, detector, now + wait);
         } else if answer.is_unavailable {
             self.postpone(request, now);
+        } else if answer.is_delayed {
+            self.delay(request, now);
         } else if count > 1 {
             self.fail_batch(request, &answer, detector, now);
         } else if self.fail_message(&request, sent, &answer, detector, now) {
@@ -300,6 +308,24 @@ impl Schedule {
             self.end_round(key, now);
         } else {
             self.batch_due = now + self.pause_max;
+        }
+    }
+
+    /// Defers the clients of a request that wait for a part of the target, which is no evidence against their messages.
+    fn delay(&mut self, mut request: Request, now: Duration) {
+        let messages = &request.batch.messages;
+        let keys: BTreeSet<_> = messages.iter().map(|it| it.key).collect();
+        if !request.is_repeat() {
+            let backlog = self.backlog(request.client);
+            if request.client.is_some() {
+                // One message is enough to find out when the wait is over.
+                backlog.truncate(&mut request.batch, 1);
+            }
+            backlog.put_back(request.batch);
+        }
+        for key in keys {
+            self.client(key).is_delayed = true;
+            self.end_round(key, now);
         }
     }
 

@@ -24,6 +24,8 @@ pub(super) struct DeferredClient {
     pause: Duration,
     /// Whether a message has caused errors that are retried. The next ones then wait for `reject_after` concurrently.
     pub(super) has_poison: bool,
+    /// Whether it waits for a part of the target.
+    pub(super) is_delayed: bool,
     /// The end of its last `Retry-After`.
     pub(super) throttled_until: Duration,
 }
@@ -37,6 +39,7 @@ impl DeferredClient {
             rounds: 0,
             pause: PAUSE_FIRST,
             has_poison: false,
+            is_delayed: false,
             throttled_until: Duration::ZERO,
         }
     }

@@ -23,15 +23,19 @@ pub(super) struct Answer {
     pub(super) text: String,
     pub(super) is_rejected: bool,
     pub(super) is_unavailable: bool,
+    pub(super) is_delayed: bool,
     pub(super) retry_after: Option<Duration>,
 }
 
 impl Answer {
     fn new(failure: Failure) -> Self {
         let is_unavailable = matches!(failure, Failure::Unavailable(_));
+        let is_delayed = matches!(failure, Failure::Delayed(_));
         let (text, is_rejected, retry_after) = match failure {
             Failure::Rejected(text) => (text, true, None),
-            Failure::Retry(text) | Failure::Unavailable(text) => (text, false, None),
+            Failure::Retry(text) | Failure::Unavailable(text) | Failure::Delayed(text) => {
+                (text, false, None)
+            }
             Failure::Throttled(text, wait) => (text, false, Some(wait.min(RETRY_AFTER_MAX))),
             Failure::Each(_) => (
                 "the response does not match the request".to_owned(),
@@ -43,6 +47,7 @@ impl Answer {
             text,
             is_rejected,
             is_unavailable,
+            is_delayed,
             retry_after,
         }
     }

@@ -283,6 +283,31 @@ fn an_unavailable_target_gets_no_probes_of_a_deferred_client() {
 }
 
 #[test]
+fn delayed_clients_hold_up_no_other_and_return_to_shared_batches_together() {
+    let mut lane = Lane::new(100, 1000);
+    lane.key = |number| (number % 10) as u64;
+    let only_even = |batch: &[usize]| {
+        let result = |number: &usize| {
+            let is_even = number.is_multiple_of(2);
+            is_even.then_some(()).ok_or(Failure::Delayed(String::new()))
+        };
+        Err(Failure::Each(batch.iter().map(result).collect()))
+    };
+    lane.run(PAUSE_FIRST / 2, only_even);
+    assert!(lane.confirmed.iter().copied().eq((0..1000).step_by(2)));
+    lane.publish(60, Duration::from_secs(1), only_even);
+    assert_eq!((lane.confirmed.len(), lane.rejected.len()), (530, 0));
+    lane.requests.clear();
+    lane.run(MINUTE, |_| Ok(()));
+    assert!(lane.requests.len() <= 8, "{:?}", lane.requests);
+    assert_eq!(lane.confirmed.len(), 1060);
+    for client in 0..10 {
+        let own = lane.confirmed.iter().filter(|&&it| it % 10 == client);
+        assert!(own.is_sorted());
+    }
+}
+
+#[test]
 fn a_batch_that_is_too_slow_is_halved_and_the_size_recovers() {
     let mut lane = Lane::new(500, 5000);
     let mut timeouts = 0;
