@@ -44,6 +44,12 @@ impl FeatureLevel {
     /// Nodes send each other the entries of their audit logs.
     pub const AUDIT_COPIES: Self = Self(4);
 
+    /// Nodes ask each other for the digests of their access settings.
+    pub const ACCESS_DIGESTS: Self = Self(4);
+
+    /// The replicated configuration may have `dashboard.sso`, and the users that it creates.
+    pub const SINGLE_SIGN_ON: Self = Self(4);
+
     /// The highest level that this version supports.
     pub const LATEST: Self = Self(4);
 

@@ -1,10 +1,12 @@
 //! `skein config`: checks, shows and changes the configuration.
 
 use std::io::{self, Write};
+use std::path::Path;
 
 use serde_json::{Value, json};
 
 use crate::broker::{Broker, CliError, Query, outcome, report};
+use crate::config_apply::config_apply;
 use crate::config_diff::config_diff;
 use crate::config_export::export;
 use crate::config_history::{history, rollback};
@@ -26,12 +28,17 @@ pub fn config(
     errors: &mut dyn Write,
 ) -> io::Result<Outcome> {
     let done = match command {
+        ConfigCommand::Apply {
+            file,
+            prune,
+            dry_run,
+            yes,
+            broker,
+        } => config_apply(broker, file, (*prune, *dry_run, *yes), environment, out).map(drop),
         ConfigCommand::Check { file } => return config_check(file, environment, start_check, out),
-        ConfigCommand::Diff { broker } => match config_diff(broker, environment, out, errors) {
-            Ok(0) => Ok(()),
-            Ok(_) => return Ok(Outcome::Refused),
-            Err(error) => Err(error),
-        },
+        ConfigCommand::Diff { file, broker } => {
+            return diff(broker, file.as_deref(), environment, out, errors);
+        }
         ConfigCommand::Example => {
             let written = out.write_all(broker_config::EXAMPLE.as_bytes());
             return written.map(|()| Outcome::Done);
@@ -77,6 +84,24 @@ pub fn config(
         ConfigCommand::Show { api, json, .. } => return show(api, environment, *json, out, errors),
     };
     outcome(done, errors)
+}
+
+/// Compares a running broker with `file`, or with its own.
+fn diff(
+    broker: &BrokerArguments,
+    file: Option<&Path>,
+    environment: impl IntoIterator<Item = (String, String)>,
+    out: &mut dyn Write,
+    errors: &mut dyn Write,
+) -> io::Result<Outcome> {
+    let count = match file {
+        Some(file) => config_apply(broker, file, (true, true, false), environment, out),
+        None => config_diff(broker, environment, out, errors),
+    };
+    match count {
+        Ok(1..) => Ok(Outcome::Refused),
+        done => outcome(done.map(drop), errors),
+    }
 }
 
 /// Parses a value in configuration syntax. A string needs no quotes, even with special characters.

@@ -18,7 +18,7 @@ pub(crate) fn config_diff(
 ) -> Result<usize, CliError> {
     require_local(
         &arguments.api,
-        "`config diff` reads the broker's configuration file",
+        "without a FILE, `config diff` reads the broker's configuration file",
     )?;
     let environment: Vec<_> = environment.into_iter().collect();
     let broker = Broker::of(arguments, environment.iter().cloned())?;

@@ -11,6 +11,7 @@ mod cli;
 mod clients;
 mod cluster;
 mod config;
+mod config_apply;
 mod config_check;
 mod config_diff;
 mod config_export;

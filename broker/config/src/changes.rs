@@ -144,7 +144,7 @@ impl Changes {
         self.0.len() < before
     }
 
-    fn keys_below(&self, key: &str) -> Vec<String> {
+    pub(crate) fn keys_below(&self, key: &str) -> Vec<String> {
         // `/` follows `.` in ASCII.
         let below = self.0.range(format!("{key}.")..format!("{key}/"));
         below.map(|(other, _)| other.clone()).collect()

@@ -9,6 +9,7 @@
 //! together, each with its file and line. Start with `config.rs`.
 
 mod access_lists;
+mod apply;
 mod changes;
 mod check;
 mod config;
@@ -46,6 +47,7 @@ pub mod value;
 mod warnings;
 
 pub use access_lists::AccessLists;
+pub use apply::ApplyPlan;
 pub use changes::{
     CHANGES_FILE, Change, Changes, Scope, is_account_key, is_at_or_below, is_node_key,
 };

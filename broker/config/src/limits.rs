@@ -46,6 +46,8 @@ pub(crate) struct LimitCheck {
     keys: usize,
     appends: usize,
     includes: usize,
+    /// Whether the text comes from elsewhere, and so must not reach the files of this machine.
+    refuses_includes: bool,
     /// The files that are being walked, innermost last.
     open: Vec<PathBuf>,
     /// The path of the current value; an empty part stands for an item of a list.
@@ -93,6 +95,15 @@ impl LimitCheck {
         let (tree, _) = check.document(text, origin, folder)?;
         check.check_expansion(environment)?;
         Ok(tree)
+    }
+
+    /// Refuses a text that includes a file, without opening that file.
+    pub(crate) fn refuse_includes(text: &str, origin: &Origin) -> Result<(), Finding> {
+        let mut check = Self {
+            refuses_includes: true,
+            ..Self::default()
+        };
+        check.document(text, origin, Path::new("")).map(drop)
     }
 
     /// The environment variables that `text` and its includes need, unless they are keys of the configuration.
@@ -210,6 +221,10 @@ impl LimitCheck {
             fields.push(field);
             return Ok(has_inlined);
         };
+        if self.refuses_includes {
+            let why = "`include` is not allowed here; `skein config apply` resolves it for you";
+            return Err(Finding::new(&here, why));
+        }
         // From the working directory, so that it is found wherever this field is inlined.
         let named = if *is_file { Path::new("") } else { folder }.join(&*path);
         (*path, *is_file) = (named.display().to_string(), true);

@@ -1,10 +1,14 @@
 //! A snapshot of a configuration file.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use crate::document::{self, Source};
+use crate::json::json;
+use crate::limits::LimitCheck;
 use crate::node::{Content, Node};
-use crate::{Finding, LoadError, read};
+use crate::{Finding, LoadError, Origin, read};
 
 /// A parsed configuration file with its includes, unaffected by later edits.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,6 +26,33 @@ impl FileSnapshot {
     ) -> Result<Self, LoadError> {
         let environment = environment.into_iter().collect();
         Self::read(file, &environment).map_err(|findings| LoadError { findings })
+    }
+
+    /// Parses the text of a file from another machine, without access to this one's files and environment.
+    ///
+    /// # Errors
+    ///
+    /// It is malformed, or needs another file or a variable.
+    pub fn parse(text: &str) -> Result<Self, LoadError> {
+        let source = Source {
+            path: PathBuf::from("configuration"),
+            text: text.to_owned(),
+        };
+        let origin = Origin::File {
+            path: Arc::new(source.path.clone()),
+            line: None,
+        };
+        let tree = LimitCheck::refuse_includes(text, &origin)
+            .map_err(|finding| vec![finding])
+            .and_then(|()| document::parse(&source, &BTreeMap::new(), &|_| None))
+            .map_err(|findings| LoadError { findings })?;
+        Ok(Self(Some(wrap_single_authenticator(tree))))
+    }
+
+    /// The values as JSON text, with their secrets, for [`Self::parse`].
+    #[must_use]
+    pub fn into_json(self) -> String {
+        self.0.map_or_else(String::new, |it| json(it).to_string())
     }
 
     /// Reads `file`; without one, the snapshot is empty.

@@ -13,6 +13,8 @@ pub use self::configuration::{
 pub use self::handle::{Authenticated, BrokerHandle, Guard};
 pub use self::handle::{OfflineSession, Removal, SessionCounts, Sessions, Sightings};
 pub use self::log_level::LogLevels;
-pub use self::reload::{ConfigAction, ConfigChange, ReloadRequest, SharedConfig, UNCONFIRMED};
+pub use self::reload::{
+    ConfigAction, ConfigChange, LoadedValues, ReloadRequest, SharedConfig, UNCONFIRMED,
+};
 pub use self::state::{BacklogSource, MetricsSource, OutcomesSource};
 pub(crate) use self::state::{Components, Shared, UsageSources};

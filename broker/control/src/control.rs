@@ -321,12 +321,14 @@ impl Control {
         let routes = configuration::routes(Arc::clone(&self.shared), self.router.clone());
         let routes = routes.merge(self.broker().presence_routes());
         let routes = routes.merge(self.broker().removal_route());
+        let routes = routes.merge(self.broker().drift_route());
         let store = self.shared.store.clone();
         let cluster = Cluster::start(start, ports, store, access, initial, routes).await?;
         tokio::spawn(configuration::follow(
             Arc::clone(&self.shared),
             cluster.consensus.clone(),
         ));
+        tokio::spawn(self.broker().watch_drift());
         let address = cluster.address();
         _ = self.shared.cluster.set(cluster);
         Ok(address)

@@ -38,8 +38,8 @@ pub use access::{
 };
 pub use admin::{
     Authenticated, BacklogSource, BrokerHandle, ChangeError, Changed, ConfigAction, ConfigChange,
-    Guard, LogLevels, MetricsSource, NodeFailure, NodeHistory, OutcomesSource, ReloadRequest,
-    SharedConfig, UNCONFIRMED, changes_of, values_of,
+    Guard, LoadedValues, LogLevels, MetricsSource, NodeFailure, NodeHistory, OutcomesSource,
+    ReloadRequest, SharedConfig, UNCONFIRMED, changes_of, values_of,
 };
 pub use admin::{OfflineSession, Removal, SessionCounts, Sessions, Sightings};
 pub use backup::{

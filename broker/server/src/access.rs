@@ -6,6 +6,7 @@ mod backends;
 mod bootstrap;
 mod check;
 mod compare;
+mod digests;
 mod files;
 
 use core::time::Duration;
@@ -34,6 +35,7 @@ use backends::{BackendBuilder, Database};
 pub(crate) use bootstrap::bootstrap_users;
 pub(crate) use check::problems;
 pub(crate) use compare::is_equivalent;
+pub(crate) use digests::digests;
 
 /// The loaded access control configuration.
 #[derive(Clone)]

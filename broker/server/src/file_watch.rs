@@ -104,6 +104,12 @@ impl FileWatch {
         self
     }
 
+    /// The hash of the content in effect, if `path` is one of the files that [`Self::with_hashes`] has read.
+    pub(crate) fn content_hash(&self, path: &str) -> Option<u64> {
+        let mut files = self.files.iter();
+        files.find(|it| it.path == Path::new(path))?.hash
+    }
+
     /// Watches files that were read at an unknown time. If they are new to it, they count as changed.
     pub(crate) fn follow(&mut self, paths: &[&str], now: Instant) {
         if self

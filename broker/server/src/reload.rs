@@ -144,6 +144,7 @@ impl Reload {
     ) -> ! {
         self.broker = Some(control.broker());
         tokio::spawn(control.broker().watch_streams());
+        self.publish_access_digests(control);
         let mut ticker = tokio::time::interval(MAINTENANCE_INTERVAL);
         let mut polls = tokio::time::interval(POLL_INTERVAL);
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -157,10 +158,25 @@ impl Reload {
                     self.certificates.write_secrets();
                     self.close_drained_listeners().await;
                 }
-                _ = hangups.recv() => drop(Box::pin(self.serve(ConfigAction::Read, control)).await),
-                // The requester may have gone away.
-                Some(request) = requests.recv() => drop(request.answer.send(Box::pin(self.serve(request.action, control)).await)),
+                _ = hangups.recv() => {
+                    drop(Box::pin(self.serve(ConfigAction::Read, control)).await);
+                    self.publish_access_digests(control);
+                }
+                Some(request) = requests.recv() => {
+                    // The requester may have gone away.
+                    drop(request.answer.send(Box::pin(self.serve(request.action, control)).await));
+                    self.publish_access_digests(control);
+                }
             }
+        }
+    }
+
+    /// Lets the nodes of a cluster compare the access settings in force.
+    fn publish_access_digests(&self, control: &Control) {
+        if !self.is_standalone {
+            let broker = control.broker();
+            let digests = access::digests(&self.config, &broker.config(), &self.access.files);
+            broker.set_access_digests(digests);
         }
     }
 

@@ -9,14 +9,33 @@ use super::{ApiArguments, BrokerArguments, MigrateArguments};
 /// Subcommands of `skein config`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
+    /// Apply FILE to a running broker or cluster as one version, or not at all
+    Apply {
+        /// Configuration file; its includes and environment variables are resolved here
+        file: PathBuf,
+        /// Also undo the run-time changes that FILE lacks, such as a rule that was deleted from it
+        #[arg(long)]
+        prune: bool,
+        /// Show the result without changing anything
+        #[arg(long)]
+        dry_run: bool,
+        /// Confirm a change that ends authentication or the ACL
+        #[arg(long)]
+        yes: bool,
+        /// The target broker.
+        #[command(flatten)]
+        broker: BrokerArguments,
+    },
     /// Check FILE and every file that it names, as `skein run` would; exit code 1 if there is an error
     Check {
         /// Configuration file
         file: PathBuf,
     },
-    /// Compare a running broker's values with its configuration file, to show what a reload or restart would change; exit code 1 if they
-    /// differ, or if a run-time change overrides the file
+    /// Compare a running broker's values with FILE, or else with its own configuration file; exit code 1 if they differ, or if a run-time
+    /// change overrides the file
     Diff {
+        /// Show what `config apply FILE --prune` would change; without it, what a reload or restart would
+        file: Option<PathBuf>,
         /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,

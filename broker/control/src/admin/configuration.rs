@@ -8,8 +8,9 @@ mod history;
 mod joining;
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, RwLock};
 
 use broker_config::{is_at_or_below, is_node_key};
 use broker_consensus::{Applied, Consensus, ProposeError, State, Values};
@@ -74,6 +75,8 @@ pub(crate) struct Configuration {
     attempt: watch::Sender<Option<Attempt>>,
     /// Notified after a local change that may let a failed state be applied.
     pub(crate) retry: Notify,
+    /// The digests of the access settings in force, by section.
+    pub(crate) access_digests: RwLock<BTreeMap<String, u64>>,
 }
 
 #[derive(Clone, Debug)]
@@ -90,6 +93,7 @@ impl Configuration {
             applying: Mutex::default(),
             attempt: watch::Sender::default(),
             retry: Notify::new(),
+            access_digests: RwLock::default(),
         }
     }
 

@@ -3,6 +3,7 @@
 mod access;
 mod archives;
 mod cluster;
+mod drift;
 mod hooks;
 mod monitoring;
 mod peers;
@@ -17,6 +18,7 @@ mod webhooks;
 
 use core::convert::Infallible;
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
@@ -35,7 +37,7 @@ use wire_message::{ShardId, TopicFilter};
 pub use self::presence::{OfflineSession, Sightings};
 pub use self::removal::{Removal, SessionCounts, Sessions};
 use super::configuration::{ChangeError, Changed};
-use super::reload::{self, ConfigAction, ConfigChange};
+use super::reload::{self, ConfigAction, ConfigChange, LoadedValues};
 use super::state::Shared;
 use crate::access::{
     Ban, BanError, BanStore, DenialEvent, DynamicAccess, Provider, RuleStore, RulesChange,
@@ -165,6 +167,24 @@ impl BrokerHandle {
         let (sender, values) = oneshot::channel();
         reload::request(&self.0.reload, ConfigAction::Written(sender)).await?;
         values.await.map_err(|error| error.to_string())
+    }
+
+    /// The configuration that this node would have with these values of a [`ConfigChange`].
+    ///
+    /// # Errors
+    ///
+    /// The reason why it is invalid.
+    pub async fn load_config(
+        &self,
+        values: BTreeMap<String, Option<String>>,
+    ) -> Result<LoadedValues, String> {
+        let change = ConfigChange {
+            values,
+            ..ConfigChange::default()
+        };
+        let (sender, loaded) = oneshot::channel();
+        reload::request(&self.0.reload, ConfigAction::Load(change, sender)).await?;
+        loaded.await.map_err(|error| error.to_string())
     }
 
     /// The current log level.

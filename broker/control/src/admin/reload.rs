@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_config::{Export, is_account_key};
+use broker_config::{Effective, Export, is_account_key};
 use broker_consensus::{Revision, Values};
 use tokio::sync::{mpsc, oneshot};
 
@@ -26,6 +26,8 @@ pub enum ConfigAction {
     Change(ConfigChange),
     /// Send back the configuration as one file.
     Export(oneshot::Sender<Export>),
+    /// Send back the values that a change would lead to, without applying it.
+    Load(ConfigChange, oneshot::Sender<LoadedValues>),
     /// Send back the access chain that a change would lead to, without applying it.
     LoadAccess(ConfigChange, oneshot::Sender<AccessChain>),
     /// Validate a change to the cluster's values, and send back the resulting values.
@@ -36,6 +38,15 @@ pub enum ConfigAction {
     Restart(Box<str>),
     /// Send back the values as they were written, with their secrets.
     Written(oneshot::Sender<serde_json::Value>),
+}
+
+/// The values of a configuration, including those that wait for a restart.
+#[derive(Debug)]
+pub struct LoadedValues {
+    /// With defaults, and without secrets.
+    pub effective: Vec<Effective>,
+    /// As they were written, with their secrets.
+    pub written: serde_json::Value,
 }
 
 /// The start of the refusal of a change that needs [`ConfigChange::is_confirmed`].

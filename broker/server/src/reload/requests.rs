@@ -1,8 +1,9 @@
 //! Dispatches configuration requests and logs their results.
 
 use anyhow::anyhow;
-use broker_config::{Export, written_values};
-use broker_control::{ConfigAction, Control};
+use broker_config::{Change, Export, LoadError, Scope, written_values};
+use broker_control::{ConfigAction, ConfigChange, Control, LoadedValues};
+use tokio::sync::oneshot;
 use tracing::{info, warn};
 
 use super::{Reload, Report};
@@ -13,6 +14,14 @@ fn text(report: anyhow::Result<Report>) -> Result<String, String> {
     report
         .map(|report| report.to_string())
         .map_err(|error| broker_config::scrubbed(&format!("{error:#}")))
+}
+
+/// Sends the result of a request that changes nothing, or returns its error.
+fn send<T>(result: anyhow::Result<T>, sender: oneshot::Sender<T>) -> Result<String, String> {
+    text(result.map(|value| {
+        _ = sender.send(value);
+        Report::default()
+    }))
 }
 
 impl Reload {
@@ -32,18 +41,12 @@ impl Reload {
             ConfigAction::Change(change) if change.is_dry_run => {
                 return text(Box::pin(self.change_values(&change, control)).await);
             }
-            ConfigAction::Export(exported) => {
-                return text(self.export().await.map(|export| {
-                    _ = exported.send(export);
-                    Report::default()
-                }));
+            ConfigAction::Export(sender) => return send(self.export().await, sender),
+            ConfigAction::Load(change, sender) => {
+                return send(self.load_values(change).await, sender);
             }
-            ConfigAction::LoadAccess(change, loaded) => {
-                let chain = self.candidate_access(&change).await;
-                return text(chain.map(|chain| {
-                    _ = loaded.send(chain);
-                    Report::default()
-                }));
+            ConfigAction::LoadAccess(change, sender) => {
+                return send(self.candidate_access(&change).await, sender);
             }
             ConfigAction::Plan(config, planned) => {
                 let plan = Box::pin(self.plan(&config)).await;
@@ -101,6 +104,37 @@ impl Reload {
             Problem::Changed(_) => None,
         };
         self.certificates.files().filter_map(describe).collect()
+    }
+
+    /// Loads the configuration with `request` over all stored changes, even this node's own.
+    async fn load_values(&self, request: ConfigChange) -> anyhow::Result<LoadedValues> {
+        let (file, mut changes) = (self.written.clone(), self.read_changes()?);
+        for (key, value) in request.values {
+            let Some(value) = value else {
+                changes.reset(&key);
+                continue;
+            };
+            let change = Change {
+                value,
+                by: String::new(),
+                at: String::new(),
+                scope: Scope::Node,
+            };
+            changes.set(key, change);
+        }
+        let load = move || {
+            let loaded = broker_config::load_snapshot(&file, &changes, environment());
+            loaded.map(|loaded| LoadedValues {
+                effective: loaded.values,
+                written: written_values(&file, &changes, environment()),
+            })
+        };
+        let loaded = tokio::task::spawn_blocking(load).await?;
+        // The messages name their keys. Their origin would be a change that nobody has made yet.
+        loaded.map_err(|LoadError { findings }| {
+            let messages: Vec<_> = findings.into_iter().map(|it| it.message).collect();
+            anyhow!("{}", messages.join("\n"))
+        })
     }
 
     async fn export(&self) -> anyhow::Result<Export> {

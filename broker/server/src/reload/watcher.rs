@@ -64,6 +64,7 @@ impl Reload {
             Ok(mut access) => {
                 access.control.inherit(&self.access.control);
                 self.replace_access(access, control).await;
+                self.publish_access_digests(control);
                 Ok(())
             }
             Err(error) => Err(error),

@@ -63,6 +63,7 @@ enum AlarmCode {
     BackendDown,
     CertificateExpires,
     ClientsCongested,
+    ConfigDiffers,
     ConfigNotApplied,
     ConfigNotShared,
     Connector,

@@ -1,5 +1,6 @@
 //! Reading the effective configuration with its origins, and changing it at run time.
 
+pub(crate) mod apply;
 pub(crate) mod certificates;
 pub(crate) mod export;
 pub(crate) mod guard;
@@ -222,10 +223,10 @@ pub(crate) async fn set(
     }
 }
 
-/// Whether a change could add, alter or remove a user or an API key.
+/// Whether a change could add, alter or remove a user or an API key, also through single sign-on.
 fn touches_accounts(key: &str, value: Option<&str>) -> bool {
     let key = broker_config::Changes::key(key).unwrap_or_default();
-    [accounts::KEYS, accounts::USERS]
+    [accounts::KEYS, accounts::USERS, "dashboard.sso"]
         .into_iter()
         .any(|collection| {
             let (section, field) = collection.split_once('.').unwrap_or_default();
