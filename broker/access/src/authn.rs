@@ -18,4 +18,4 @@ pub use self::chain::{
 pub use self::claim_values::ClaimAttribute;
 pub use self::expression::{Expression, ExpressionError};
 pub use self::fingerprint::{Fingerprint, FingerprintKey};
-pub use self::token::{TokenSettings, Tokens};
+pub use self::token::{ExpectedLogin, IdToken, TokenSettings, Tokens};

@@ -25,9 +25,9 @@ pub use acl::{
 };
 pub use authn::{
     Attempt, AttributeRules, Authenticator, BackoffSettings, Chain, Check, Checks, ClaimAttribute,
-    Decider, Expression, ExpressionError, Fingerprint, FingerprintKey, FormulaError, Link,
-    LoginBackoff, MountAttributes, Passwords, Progress, Reservation, ScramServer, Step,
-    TokenSettings, Tokens, UserSource,
+    Decider, ExpectedLogin, Expression, ExpressionError, Fingerprint, FingerprintKey, FormulaError,
+    IdToken, Link, LoginBackoff, MountAttributes, Passwords, Progress, Reservation, ScramServer,
+    Step, TokenSettings, Tokens, UserSource,
 };
 pub use backend::{
     Answer, Attributes, BackendId, BackendQuery, Breaker, Comparison, Dialect, HttpRequest,

@@ -148,6 +148,7 @@ fn is_applied_on_reload(path: &str) -> bool {
         "listeners.",
         "gateway.",
         "api.keys.",
+        "dashboard.sso.",
         "dashboard.token_",
         "dashboard.unsuccessful_login_",
         "dashboard.users.",

@@ -53,7 +53,7 @@ pub use auto_subscribe::{AutoSubscribeConfig, AutoSubscribeTopic};
 pub use backend_requests::BackendRequestsConfig;
 pub use broker::{BrokerConfig, SharedGroupConfig};
 pub use cluster::{ClusterConfig, ClusterTlsConfig};
-pub use dashboard::DashboardConfig;
+pub use dashboard::{DashboardConfig, SsoConfig};
 pub use database::{DatabaseConfig, HashConfig};
 pub use delayed::DelayedConfig;
 pub use flapping::FlappingDetectConfig;

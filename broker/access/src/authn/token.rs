@@ -3,6 +3,8 @@
 //! The key determines the accepted algorithms, and the token's `alg` must be one of them. A claim
 //! of the wrong type is invalid, while `null` counts as absent.
 
+mod id_token;
+
 use core::time::Duration;
 
 use base64::Engine as _;
@@ -11,6 +13,7 @@ use serde_json::{Map, Value};
 use shard_engine::Grant;
 use store_model::UnixMillis;
 
+pub use self::id_token::{ExpectedLogin, IdToken};
 use super::chain::{NO_TOKEN, Progress};
 use super::claim_values::{ClaimAttribute, ValuesError, claim_values};
 use crate::acl::Effect;

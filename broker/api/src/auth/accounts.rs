@@ -2,6 +2,7 @@
 
 pub(crate) mod lockout;
 mod setup;
+pub(crate) mod sso;
 mod token;
 
 use core::fmt;
@@ -18,7 +19,9 @@ use utoipa::ToSchema;
 pub(crate) use self::lockout::Lockout;
 use self::lockout::LockoutSettings;
 pub(crate) use self::setup::{LINK_LIFETIME, SetupLinks};
+use self::sso::Identity;
 use super::keys::{Caller, HASH_PREFIX, KeyError, KeyLine, Keys, Role, hash};
+use super::oidc::Provider;
 use super::scopes::{Scope, Scopes};
 use crate::request::Problem;
 
@@ -33,6 +36,8 @@ pub struct Accounts {
     pub(crate) replicated: BTreeSet<String>,
     pub(crate) token_lifetime: Duration,
     pub(crate) lockout: LockoutSettings,
+    /// The identity provider for single sign-on.
+    pub(crate) provider: Option<Provider>,
 }
 
 /// A user or an API key of the configuration that can't be used.
@@ -67,6 +72,9 @@ pub(crate) struct User {
     /// The IDs of unexpired tokens that were logged out.
     #[serde(default)]
     pub(crate) logged_out: Vec<String>,
+    /// Set for a user that single sign-on has created, which has no password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sso: Option<Identity>,
 }
 
 impl Accounts {
@@ -83,15 +91,31 @@ impl Accounts {
                 attempts_max: dashboard.unsuccessful_login_max_attempts,
                 duration: dashboard.unsuccessful_login_lock_duration.0,
             },
+            provider: Provider::new(&dashboard.sso).map_err(|(field, cause)| AccountError {
+                path: format!("dashboard.sso.{field}"),
+                cause,
+            })?,
             ..Self::default()
         };
         for (name, document) in &dashboard.users.0 {
-            let user: User = parse(document)?;
-            let password = Password::new(&user.password_hash);
-            password.map_err(|cause| {
-                invalid_document(document, &format!("`password_hash`: {cause}"))
-            })?;
-            accounts.users.insert(name.clone(), user);
+            let mut user: User = parse(document)?;
+            let name = if let Some(identity) = &user.sso {
+                if !identity.is_current(&dashboard.sso) {
+                    // This ends its tokens.
+                    user.token_secret.clear();
+                }
+                identity.user_name()
+            } else {
+                let password = Password::new(&user.password_hash);
+                password.map_err(|cause| {
+                    invalid_document(document, &format!("`password_hash`: {cause}"))
+                })?;
+                name.clone()
+            };
+            if matches!(document.origin, Origin::Change { .. }) {
+                accounts.replicated.insert(name.clone());
+            }
+            accounts.users.insert(name, user);
         }
         for (name, document) in &config.api.keys.0 {
             let key: StoredKey = parse(document)?;
@@ -102,20 +126,18 @@ impl Accounts {
                 let added = accounts.keys.add(line);
                 added.map_err(|cause| invalid_document(document, &cause))?;
             }
+            if matches!(document.origin, Origin::Change { .. }) {
+                accounts.replicated.insert(name.clone());
+            }
             accounts.stored_keys.insert(name.clone(), key);
         }
-        let all = dashboard.users.0.iter().chain(&config.api.keys.0);
-        let changed = all.filter(|(_, it)| matches!(it.origin, Origin::Change { .. }));
-        accounts.replicated = changed.map(|(name, _)| name.clone()).collect();
         Ok(accounts)
     }
 
-    /// The number of users with the administrator role.
+    /// The number of administrators that can log in without the identity provider.
     pub(crate) fn administrators(&self) -> usize {
         let users = self.users.values();
-        users
-            .filter(|user| user.role == UserRole::Administrator)
-            .count()
+        users.filter(|it| it.is_local_administrator()).count()
     }
 
     pub(crate) fn has_user(&self, name: &str) -> bool {
@@ -145,7 +167,15 @@ impl User {
             UserRole::Administrator => Role::Administrator,
             UserRole::Viewer => Role::Viewer,
         };
-        Caller::user(name, role, hash(self.password_hash.as_bytes()))
+        let secret = match self.sso {
+            Some(_) => &self.token_secret,
+            None => &self.password_hash,
+        };
+        Caller::user(name, role, hash(secret.as_bytes()))
+    }
+
+    pub(crate) fn is_local_administrator(&self) -> bool {
+        self.role == UserRole::Administrator && self.sso.is_none()
     }
 
     /// Sets the password hash and invalidates all of the user's tokens.

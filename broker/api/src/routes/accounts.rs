@@ -4,6 +4,7 @@ pub(crate) mod api_keys;
 pub(crate) mod login;
 mod password;
 pub(crate) mod setup;
+pub(crate) mod sso;
 pub(crate) mod users;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use serde::Serialize;
 use self::password::authenticate;
 use super::context::Context;
 use super::node::configs;
+use crate::auth::document_name;
 use crate::request::Problem;
 
 /// The configuration keys of the account collections.
@@ -37,6 +39,7 @@ async fn store(
     document: Option<&(impl Serialize + Sync)>,
 ) -> Result<(), Problem> {
     let text = serde_json::json!(document).to_string();
-    let values = BTreeMap::from([(format!("{collection}.{name}"), Some(text))]);
+    let key = format!("{collection}.{}", document_name(name));
+    let values = BTreeMap::from([(key, Some(text))]);
     configs::change(context, values, false).await.map(drop)
 }

@@ -53,8 +53,12 @@ async fn only_public_routes_respond_without_a_valid_key() {
                     assert_eq!(status, 200, "{body}");
                 }
                 "/api/v5/setup" if method == "GET" => assert_eq!(body, r#"{"required":true}"#),
+                "/api/v5/sso" => assert_eq!(body, r#"{"enable":false}"#),
+                "/api/v5/sso/login" => assert_eq!(status, 404, "{body}"),
                 // The body lacks the credentials.
-                "/api/v5/login" | "/api/v5/setup" => assert_eq!(status, 400, "{body}"),
+                "/api/v5/login" | "/api/v5/setup" | "/api/v5/sso/callback" => {
+                    assert_eq!(status, 400, "{body}")
+                }
                 _ => {
                     assert_eq!(status, 401, "{method} {path} with {pair:?}: {body}");
                     assert!(body.contains("BAD_API_KEY_OR_SECRET"), "{body}");

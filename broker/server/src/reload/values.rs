@@ -108,7 +108,13 @@ impl Reload {
                 && (it.path.ends_with(".verify_hostname")
                     || it.text.contains(r#""verify_hostname""#))
         });
+        let has_sso = is_set("dashboard.sso")
+            || values.iter().any(|it| {
+                it.path.starts_with("dashboard.sso.")
+                    || it.path.starts_with("dashboard.users.") && it.text.contains(r#""sso":"#)
+            });
         let new_values = [
+            has_sso.then_some(("dashboard.sso", FeatureLevel::SINGLE_SIGN_ON)),
             has_verify_hostname.then_some(("verify_hostname", FeatureLevel::SQL_VERIFY_HOSTNAME)),
             has_tenant_key.then_some(("tenant", FeatureLevel::TENANT_KEYS)),
             has_auto_overflow.then_some(("overflow = auto", FeatureLevel::AUTO_OVERFLOW)),

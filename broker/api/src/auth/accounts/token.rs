@@ -30,7 +30,7 @@ impl Accounts {
     /// The user of a valid token.
     pub(crate) fn verify(&self, token: &str, now: UnixMillis) -> Option<Caller> {
         let (signed, mac) = token.rsplit_once('.')?;
-        let (name, id) = signed.split_once('.')?;
+        let (name, id) = name_and_id(signed)?;
         let user = self.users.get(name)?;
         let (key, mac) = (user.signing_key()?, hex::decode(mac).ok()?);
         hmac::verify(&key, signed.as_bytes(), &mac).ok()?;
@@ -41,7 +41,7 @@ impl Accounts {
     /// The user's document with `token` marked as logged out; `None` if it is not a valid signed token.
     pub(crate) fn logged_out(&self, token: &str, now: UnixMillis) -> Option<Result<User, Problem>> {
         self.verify(token, now)?;
-        let (name, id) = token.rsplit_once('.')?.0.split_once('.')?;
+        let (name, id) = name_and_id(token.rsplit_once('.')?.0)?;
         let mut user = self.users.get(name)?.clone();
         user.logged_out.retain(|id| is_unexpired(id, now));
         if user.logged_out.len() >= LOGGED_OUT_MAX {
@@ -64,6 +64,12 @@ impl User {
 pub(super) fn later(now: UnixMillis, duration: Duration) -> UnixMillis {
     let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     UnixMillis(now.0.saturating_add(millis))
+}
+
+/// Splits `name.expiry.nonce` after the name, which may have dots.
+fn name_and_id(signed: &str) -> Option<(&str, &str)> {
+    let (at, _) = signed.rmatch_indices('.').nth(1)?;
+    Some((&signed[..at], &signed[at + 1..]))
 }
 
 fn is_unexpired(id: &str, now: UnixMillis) -> bool {

@@ -82,6 +82,7 @@ async fn redeem(
         return Err(Problem::new(ErrorCode::BadUsernameOrPwd, message));
     }
     let former = auth.live.accounts().users.get(name).cloned();
+    let former = former.filter(|user| user.sso.is_none());
     if former.is_none() {
         check_new_name(&auth, "username", name)?;
     }

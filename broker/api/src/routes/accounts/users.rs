@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{USERS, authenticate, check_description, password, store};
-use crate::auth::{Accounts, Caller, Role, User, UserRole};
+use crate::auth::{Accounts, Role, User, UserRole};
 use crate::middleware::{ApiAuth, Peer};
 use crate::request::{AuditNames, Audited, Body, ErrorCode, PathParams, Problem};
 use crate::routes::context::Context;
@@ -18,7 +18,7 @@ pub(crate) struct DashboardUser {
     username: String,
     role: UserRole,
     description: String,
-    /// Always `local`
+    /// `local`, or `oidc` for a user of single sign-on
     backend: &'static str,
 }
 
@@ -70,7 +70,7 @@ pub(crate) struct CurrentUser {
     username: Box<str>,
     /// `administrator`, `publisher` or `viewer`
     role: &'static str,
-    /// `local` for a dashboard user, or `api_key`
+    /// `local` or `oidc` for a dashboard user, or `api_key`
     backend: &'static str,
 }
 
@@ -79,8 +79,18 @@ fn view(name: &str, user: &User) -> DashboardUser {
         username: name.to_owned(),
         role: user.role,
         description: user.description.clone(),
-        backend: "local",
+        backend: backend(user),
     }
+}
+
+const fn backend(user: &User) -> &'static str {
+    if user.sso.is_some() { "oidc" } else { "local" }
+}
+
+/// A user whose role and password can be changed here.
+fn find_local(accounts: &Accounts, name: &str) -> Result<User, Problem> {
+    let user = Some(find(accounts, name)?).filter(|user| user.sso.is_none());
+    user.ok_or_else(|| Problem::bad_request("the identity provider manages this user"))
 }
 
 fn find(accounts: &Accounts, name: &str) -> Result<User, Problem> {
@@ -102,7 +112,7 @@ pub(super) fn check_new_name(auth: &ApiAuth, field: &str, name: &str) -> Result<
 
 /// Refuses to delete or demote the last administrator.
 fn check_not_last(accounts: &Accounts, user: &User) -> Result<(), Problem> {
-    if user.role == UserRole::Administrator && accounts.administrators() == 1 {
+    if user.is_local_administrator() && accounts.administrators() == 1 {
         return Err(Problem::bad_request(
             "the last administrator can't be deleted or made a viewer",
         ));
@@ -113,10 +123,12 @@ fn check_not_last(accounts: &Accounts, user: &User) -> Result<(), Problem> {
 declare!(show_current_user: access = AnyRole, scope = None, cluster = Local);
 /// Show the name and role of the user or API key that sends this request
 #[utoipa::path(get, path = "/current_user", tag = "Login", responses((status = 200, body = CurrentUser)))]
-pub(crate) async fn show_current_user(Extension(caller): Extension<Caller>) -> Json<CurrentUser> {
+pub(crate) async fn show_current_user(Context { auth, caller, .. }: Context) -> Json<CurrentUser> {
+    let accounts = auth.live.accounts();
+    let user = accounts.users.get(&*caller.name).filter(|_| caller.is_user);
     Json(CurrentUser {
         role: caller.role.name(),
-        backend: if caller.is_user { "local" } else { "api_key" },
+        backend: user.map_or("api_key", backend),
         username: caller.name,
     })
 }
@@ -162,7 +174,7 @@ pub(crate) async fn change_dashboard_user(
 ) -> Result<Json<DashboardUser>, Problem> {
     let _editing = context.auth.live.edit().await;
     let accounts = context.auth.live.accounts();
-    let mut user = find(&accounts, &name)?;
+    let mut user = find_local(&accounts, &name)?;
     if change.role == Some(UserRole::Viewer) {
         check_not_last(&accounts, &user)?;
     }
@@ -207,7 +219,7 @@ pub(crate) async fn change_password(
         return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
     }
     let _editing = context.auth.live.edit().await;
-    let user = find(&context.auth.live.accounts(), &name)?;
+    let user = find_local(&context.auth.live.accounts(), &name)?;
     if is_own || change.old_pwd.is_some() {
         let missing = || Problem::bad_request("`old_pwd` is required");
         let old = change.old_pwd.ok_or_else(missing)?;

@@ -228,7 +228,8 @@ fn destination(entry: &Value) -> BTreeSet<(String, String)> {
             "verify_hostname" => text != "true",
             "cacertfile" | "connector" | "port" => true,
             _ => name.split('_').any(|word| {
-                ["endpoint", "host", "server", "uri", "url"].contains(&word.trim_end_matches('s'))
+                ["endpoint", "host", "issuer", "server", "uri", "url"]
+                    .contains(&word.trim_end_matches('s'))
             }),
         };
         let path = leaf.path().trim_end_matches('s').to_owned();
