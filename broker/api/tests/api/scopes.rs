@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::harness::start_with_clients;
 
 /// Routes that need no scope.
-const UNSCOPED: [&str; 8] = [
+const UNSCOPED: [&str; 11] = [
     "/api_key_scopes",
     "/current_user",
     "/error_codes",
@@ -14,6 +14,9 @@ const UNSCOPED: [&str; 8] = [
     "/login",
     "/logout",
     "/setup",
+    "/sso",
+    "/sso/callback",
+    "/sso/login",
     "/status",
 ];
 

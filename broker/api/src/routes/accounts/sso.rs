@@ -9,7 +9,7 @@ use super::login::LoginResponse;
 use super::{USERS, store};
 use crate::auth::{Accounts, Caller, Identity, Provider, Role, SsoRequest, User, UserRole};
 use crate::middleware::ApiAuth;
-use crate::request::{Audited, Body, ErrorCode, Problem};
+use crate::request::{Audited, Body, ErrorCode, Problem, Subjects};
 use crate::routes::context::Context;
 
 /// Size limit of the body of a callback. A larger one gets 413.
@@ -50,7 +50,7 @@ pub(crate) async fn show_sso(Extension(auth): Extension<ApiAuth>) -> Json<SsoSta
     Json(SsoState { enable })
 }
 
-declare!(begin_sso: access = Public, scope = None, cluster = Local, audited = Never);
+declare!(begin_sso: access = Public, scope = None, cluster = Local);
 /// Begin a login at the identity provider. Needs no key
 #[utoipa::path(post, path = "/sso/login", tag = "Login", security(()), responses((status = 200, description = "The authorization request", body = SsoRequest)))]
 pub(crate) async fn begin_sso(
@@ -60,7 +60,7 @@ pub(crate) async fn begin_sso(
     provider(&accounts)?.begin().await.map(Json)
 }
 
-declare!(finish_sso: access = Public, scope = None, cluster = Local);
+declare!(finish_sso: access = Public, scope = None, cluster = Local, audited = Logins);
 /// Get a token for the identity provider's authorization code, on any node. Needs no key
 ///
 /// The user's role comes from the claim `dashboard.sso.role_claim`. Without one, the status is 403.
@@ -68,6 +68,7 @@ declare!(finish_sso: access = Public, scope = None, cluster = Local);
 pub(crate) async fn finish_sso(
     broker: BrokerHandle,
     Extension(auth): Extension<ApiAuth>,
+    Extension(subjects): Extension<Subjects>,
     Body(SsoCallback { code, verifier }): Body<SsoCallback>,
 ) -> Result<Json<LoginResponse>, Problem> {
     let accounts = auth.live.accounts();
@@ -78,6 +79,7 @@ pub(crate) async fn finish_sso(
     let identity =
         identity.ok_or_else(|| forbidden("the ID token has no usable name".to_owned()))?;
     let (name, claim) = (identity.user_name(), &provider.settings.role_claim);
+    subjects.attribute_to(&name);
     let values = token.values(claim).map_err(forbidden)?;
     let role = UserRole::granted_by(&values, &provider.settings);
     let context = Context {
