@@ -14,7 +14,7 @@ pub(crate) use self::entity_tag::{EntityTag, IfMatch};
 pub use self::error::ErrorCode;
 pub(crate) use self::error::{Problem, run_blocking};
 pub(crate) use self::extract::{
-    BASE, Body, IMPORT_BYTES_MAX, Parameters, PathParams, PatternBody, body_error,
+    BASE, Body, IDEMPOTENCY_KEY, IMPORT_BYTES_MAX, Parameters, PathParams, PatternBody, body_error,
 };
 pub use self::extract::{CONFIRM, OPEN_ACCESS};
 pub(crate) use self::log_files::{LogFiles, remove};

@@ -7,9 +7,10 @@ mod tls;
 use core::fmt::Display;
 use core::net::SocketAddr;
 use core::time::Duration;
-use std::fs;
+use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
+use std::{fs, thread};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -40,6 +41,10 @@ const RESPONSE_BYTES_MAX: u64 = 256 << 20;
 
 /// Time limit for connecting, with the TLS handshake. A response has none, because a backup can take long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How often an idempotent request is repeated, and the pause before each time. After the last, the request fails.
+const REPEATS_MAX: usize = 2;
+const REPEAT_DELAY: Duration = Duration::from_secs(1);
 
 /// The address of a broker's API, and the key to authenticate with.
 #[derive(Clone)]
@@ -203,6 +208,22 @@ impl Broker {
             conditional.headers.push(("if-match", tag.to_owned()));
         }
         Ok((self.text_of(reply)?, conditional))
+    }
+
+    /// Sends a POST with an `Idempotency-Key`, and repeats it if its response is lost.
+    pub(crate) fn post_idempotent(&self, path: &str, body: &str) -> Result<String, CliError> {
+        // Each `RandomState` has other keys.
+        let [high, low] = [0, 1].map(|it: u8| RandomState::new().hash_one(it));
+        let mut broker = self.clone();
+        let key = format!("{high:016x}{low:016x}");
+        broker.headers.push(("idempotency-key", key));
+        for _ in 0..REPEATS_MAX {
+            match broker.request("POST", path, body) {
+                Err(CliError::Failed(_)) => thread::sleep(REPEAT_DELAY),
+                answered => return answered,
+            }
+        }
+        broker.request("POST", path, body)
     }
 
     /// Sends a JSON request and returns the response body.
@@ -429,6 +450,13 @@ impl Query {
     pub(crate) fn append_to(&self, path: &str) -> String {
         format!("{path}{}", self.0)
     }
+}
+
+/// A path without a query, for a request within `tenant` if one is given.
+pub(crate) fn in_tenant(path: &str, tenant: Option<&str>) -> String {
+    let mut query = Query::default();
+    query.add("tenant", tenant);
+    query.append_to(path)
 }
 
 /// Percent-encodes a path segment or query value.

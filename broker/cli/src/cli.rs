@@ -198,6 +198,9 @@ pub enum KeysCommand {
         /// Comma-separated API scopes; default: all
         #[arg(long, value_delimiter = ',', value_parser = scope())]
         scopes: Vec<Scope>,
+        /// Confine the key to this isolated tenant
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
         /// Expiry time, such as 2027-01-31T12:00:00Z, or a duration from now, such as 2h
         #[arg(long, value_name = "TIME")]
         until: Option<String>,

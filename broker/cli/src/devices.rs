@@ -7,7 +7,7 @@ use std::io::{self, Write};
 
 use serde_json::Value;
 
-use crate::broker::{Broker, CliError, Query, encoded, outcome};
+use crate::broker::{Broker, CliError, Query, encoded, in_tenant, outcome};
 use crate::escape::one_line;
 use crate::operate::to_second;
 use crate::{DevicesCommand, Outcome};
@@ -52,12 +52,14 @@ fn run(
             state,
             prefix,
             limit,
+            tenant,
             broker,
         } => {
             let mut query = Query::default();
             query.add("missing", missing.as_deref());
             query.add("state", state.as_deref());
             query.add("prefix", prefix.as_deref());
+            query.add("tenant", tenant.as_deref());
             let options = (limit.unwrap_or(usize::MAX), broker.json);
             list(&Broker::of(broker, environment)?, &query, options, out)
         }
@@ -65,16 +67,16 @@ fn run(
             let broker = Broker::of(&arguments.broker, environment)?;
             remove::remove(&broker, arguments, out, errors)
         }
-        DevicesCommand::Revoke { id, broker } => {
-            let path = format!("{PATH}/{}/revoke", encoded(id));
+        DevicesCommand::Revoke { id, tenant, broker } => {
+            let path = in_tenant(&format!("{PATH}/{}/revoke", encoded(id)), tenant.as_deref());
             Broker::of(broker, environment)?.request("POST", &path, "")?;
             if !broker.json {
                 writeln!(out, "Revoked {id}.")?;
             }
             Ok(())
         }
-        DevicesCommand::Show { id, broker } => {
-            let path = format!("{PATH}/{}", encoded(id));
+        DevicesCommand::Show { id, tenant, broker } => {
+            let path = in_tenant(&format!("{PATH}/{}", encoded(id)), tenant.as_deref());
             let device = Broker::of(broker, environment)?.read(&path)?;
             if broker.json {
                 return Ok(writeln!(out, "{device:#}")?);

@@ -22,10 +22,12 @@ pub fn keys(
         name,
         role,
         scopes,
+        tenant,
         until,
     } = command;
     let rights = ((*role).into(), scopes.iter().copied().collect());
-    match KeyLine::new(name, rights, until.as_deref(), random) {
+    let made = KeyLine::new(name, rights, until.as_deref(), random);
+    match made.and_then(|(line, secret)| Ok((line.with_tenant(tenant.as_deref())?, secret))) {
         Ok((line, secret)) => {
             writeln!(out, "{line}")?;
             writeln!(errors, "The secret, which is shown only now: {secret}")?;
@@ -52,6 +54,7 @@ mod tests {
                 name: name.to_owned(),
                 role: KeyRole::Viewer,
                 scopes: scopes.to_vec(),
+                tenant: None,
                 until: until.map(str::to_owned),
             };
             let (mut out, mut errors) = (Vec::new(), Vec::new());

@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 
 use serde_json::json;
 
-use crate::broker::{Broker, outcome, parse_response};
+use crate::broker::{Broker, in_tenant, outcome, parse_response};
 use crate::{Outcome, RequestArguments, payload};
 
 /// Publishes the payload argument or, without one, the content of `input`, and waits for the reply.
@@ -29,7 +29,8 @@ pub fn request(
         "correlation_field": arguments.correlation_field,
     });
     let done = Broker::of(&arguments.broker, environment).and_then(|broker| {
-        let reply = broker.request("POST", "/api/v5/request", &body.to_string())?;
+        let path = in_tenant("/api/v5/request", arguments.tenant.as_deref());
+        let reply = broker.request("POST", &path, &body.to_string())?;
         if arguments.broker.json {
             writeln!(out, "{reply}")?;
         } else {

@@ -61,11 +61,15 @@ pub(crate) fn load(
     let files = files::watch(config);
     let chain = config.authenticators();
     let mut backends = Backends::default();
-    let attributes = attributes(config)?;
+    let attributes = Arc::new(attributes(config)?);
     let chain: Vec<_> = chain
         .map(|(path, authentication)| link(&path, authentication, &attributes, &mut backends))
         .collect::<Result<_, _>>()?;
-    let chain = Chain::from_iter(chain);
+    let isolation = config
+        .tenants
+        .isolated_by()
+        .map(|_| Arc::clone(&attributes));
+    let chain = Chain::from_iter(chain).with_isolation(isolation);
     let listeners = config.listening();
     let open = listeners.filter(|listener| !listener.config.enable_authn);
     let cache = &config.authorization.cache;
@@ -115,7 +119,7 @@ pub(crate) fn load(
             acl_cache_excludes: acl_cache_excludes(cache)?,
             dynamic: dynamic.clone(),
             hash_settings: bootstrap::hash_settings(config),
-            attributes: Arc::new(attributes),
+            attributes,
             tenants: Arc::new(tenants(config)),
             providers: Arc::new(providers(config)),
             hooks: None,

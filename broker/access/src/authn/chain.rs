@@ -10,9 +10,11 @@ mod progress;
 mod scram_server;
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use shard_engine::{AuthState, Grant};
 
+use super::attributes::AttributeRules;
 use super::expression::Expression;
 use super::scram::{self, Exchange};
 use super::token::Tokens;
@@ -59,9 +61,9 @@ pub struct Link {
     pub mount_attributes: MountAttributes,
 }
 
-/// An immutable, ordered list of authenticators.
+/// An immutable, ordered list of authenticators, with the rules that find a client's tenant if tenants are isolated.
 #[derive(Debug, Default)]
-pub struct Chain(Vec<Link>);
+pub struct Chain(Vec<Link>, Option<Arc<AttributeRules>>);
 
 /// The next step in authenticating a client.
 #[derive(Debug)]
@@ -164,7 +166,7 @@ impl From<Authenticator> for Link {
 
 impl<L: Into<Link>> FromIterator<L> for Chain {
     fn from_iter<I: IntoIterator<Item = L>>(links: I) -> Self {
-        Self(links.into_iter().map(Into::into).collect())
+        Self(links.into_iter().map(Into::into).collect(), None)
     }
 }
 

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use super::merge::Merge;
 use super::{escape_non_ascii, report};
 use crate::auth::{Caller, Scope};
-use crate::request::{CONFIRM, EntityTag, ErrorCode, Problem};
+use crate::request::{CONFIRM, EntityTag, ErrorCode, IDEMPOTENCY_KEY, Problem};
 
 /// Size limit of a node's response that is merged with others. Full: the node is reported as failed.
 pub(super) const RESPONSE_BYTES_MAX: usize = 256 << 20;
@@ -214,6 +214,7 @@ impl Target {
             header::CONTENT_TYPE,
             header::IF_MATCH,
             confirm,
+            header::HeaderName::from_static(IDEMPOTENCY_KEY),
         ] {
             for value in headers.get_all(&name) {
                 request.headers_mut().append(name.clone(), value.clone());

@@ -21,6 +21,9 @@ pub const CONFIRM: &str = "skein-confirm";
 /// The value of [`CONFIRM`].
 pub const OPEN_ACCESS: &str = "open-access";
 
+/// The header that marks a request and its repetitions.
+pub(crate) const IDEMPOTENCY_KEY: &str = "idempotency-key";
+
 /// Escapes the names `.` and `..`, which browsers remove from a path even if they are percent-encoded.
 const DOT_ESCAPE: char = '\u{ffff}';
 

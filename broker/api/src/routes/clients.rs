@@ -31,6 +31,8 @@ use utoipa::{PartialSchema, ToSchema};
 use self::query::ClientsQuery;
 use self::subscriptions::Subscription;
 use super::cluster::nodes;
+use super::context::ClientInPath;
+use crate::auth::Namespace;
 use crate::request::{
     Audited, Body, ErrorCode, PageMeta, PageSpec, PathParams, Problem, apply_on_owner, gather, time,
 };
@@ -210,6 +212,16 @@ impl Client {
             awaiting_rel_max: view.awaiting_release_max.into(),
         }
     }
+
+    /// A client of `namespace`, with the names that it has there.
+    fn within(self, namespace: &Namespace) -> Self {
+        let mountpoint = self.mountpoint.strip_prefix(namespace.mount());
+        Self {
+            clientid: namespace.own_id(&self.clientid).unwrap_or_default().into(),
+            mountpoint: mountpoint.unwrap_or_default().into(),
+            ..self
+        }
+    }
 }
 
 /// Adds the last connections of offline clients, which are on disk. They stay missing if they can't be read.
@@ -286,17 +298,22 @@ impl Row {
     }
 }
 
-declare!(list_clients: access = Viewer, scope = Connections, cluster = ByQuery(|query| if query.get("sort").is_some() { Gather(Backlog) } else { Pages { has_cursor: true } }));
+declare!(list_clients: access = Viewer, scope = Connections, cluster = ByQuery(|query| if query.get("sort").is_some() { Gather(Backlog) } else { Pages { has_cursor: true } }), admits_tenants = true);
 /// List connected clients and offline sessions
 ///
 /// A client that exists while all pages are read appears exactly once.
 #[utoipa::path(get, path = "/clients", tag = "Clients", params(ClientsQuery), responses((status = 200, body = ClientsPage)))]
 pub(crate) async fn list_clients(
     broker: BrokerHandle,
+    namespace: Namespace,
     query: ClientsQuery,
 ) -> Result<Json<ClientsPage>, Problem> {
     nodes::check(&broker, query.node.as_deref())?;
-    let (mut views, meta) = query.gather(&broker).await?;
+    let (mut views, meta) = if namespace.tenant().is_some() {
+        query.gather_in_tenant(&broker, &namespace).await?
+    } else {
+        query.gather(&broker).await?
+    };
     broker.measure_queues(&mut views).await;
     if query.sort.is_some() {
         views.sort_by_key(|it| core::cmp::Reverse(it.queued));
@@ -304,19 +321,20 @@ pub(crate) async fn list_clients(
     let node = broker.node().name;
     let mut clients: Vec<_> = views.into_iter().map(|it| Client::new(&node, it)).collect();
     add_last_connections(&broker, &mut clients).await;
-    let row = |client| Row::new(client, query.fields.as_deref());
+    let row = |client: Client| Row::new(client.within(&namespace), query.fields.as_deref());
     let data = clients.into_iter().map(row).collect();
     Ok(Json(ClientsPage { data, meta }))
 }
 
-declare!(list_clients_v2: access = Viewer, scope = Connections, cluster = ByQuery(|query| if query.get("sort").is_some() { Gather(Backlog) } else { Pages { has_cursor: true } }));
+declare!(list_clients_v2: access = Viewer, scope = Connections, cluster = ByQuery(|query| if query.get("sort").is_some() { Gather(Backlog) } else { Pages { has_cursor: true } }), admits_tenants = true);
 /// List clients, under the path that EMQX has for paging by cursor
 #[utoipa::path(get, path = "/clients_v2", tag = "Clients", params(ClientsQuery), responses((status = 200, body = ClientsPage)))]
 pub(crate) async fn list_clients_v2(
     broker: BrokerHandle,
+    namespace: Namespace,
     query: ClientsQuery,
 ) -> Result<Json<ClientsPage>, Problem> {
-    list_clients(broker, query).await
+    list_clients(broker, namespace, query).await
 }
 
 /// Extracts the page from a shard's reply.
@@ -328,12 +346,13 @@ pub(crate) fn clients(reply: AdminReply) -> Option<ListPage<ClientView>> {
     }
 }
 
-declare!(show_client: access = Viewer, scope = Connections, cluster = Owner);
+declare!(show_client: access = Viewer, scope = Connections, cluster = Owner, admits_tenants = true);
 /// Show a client
 #[utoipa::path(get, path = "/clients/{clientid}", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = Client)))]
 pub(crate) async fn show_client(
     broker: BrokerHandle,
-    PathParams(client): PathParams,
+    namespace: Namespace,
+    ClientInPath(client): ClientInPath,
 ) -> Result<Json<Client>, Problem> {
     let mut view = find(&broker, &client).await?;
     if let Ok(Some(record)) = stored::offline_record(&broker, &view).await {
@@ -341,7 +360,7 @@ pub(crate) async fn show_client(
     }
     let mut client = Client::new(&broker.node().name, view);
     add_last_connections(&broker, core::slice::from_mut(&mut client)).await;
-    Ok(Json(client))
+    Ok(Json(client.within(&namespace)))
 }
 
 declare!(count_sessions: access = Viewer, scope = Connections, cluster = Gather(Sum));
@@ -373,7 +392,7 @@ pub(crate) async fn change_keep_alive(
 ) -> Result<Json<Client>, Problem> {
     let command = || AdminQuery::KeepAlive(client.as_str().into(), change.interval);
     apply_on_owner(&broker, command).await?;
-    show_client(broker, PathParams(client)).await
+    show_client(broker, Namespace::default(), ClientInPath(client)).await
 }
 
 /// Finds a client's session on any shard.
@@ -393,7 +412,7 @@ pub(crate) fn no_client() -> Problem {
     Problem::new(ErrorCode::ClientidNotFound, message)
 }
 
-declare!(disconnect_client: access = Administrator, scope = Connections, cluster = Owner);
+declare!(disconnect_client: access = Administrator, scope = Connections, cluster = Owner, admits_tenants = true);
 /// Disconnect a client and keep its session
 ///
 /// The client gets 0x98, Administrative action, and may reconnect. As after a lost connection, its will is published, and its session
@@ -401,7 +420,7 @@ declare!(disconnect_client: access = Administrator, scope = Connections, cluster
 #[utoipa::path(post, path = "/clients/{clientid}/disconnect", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 204, description = "The client is not connected")))]
 pub(crate) async fn disconnect_client(
     broker: BrokerHandle,
-    PathParams(client): PathParams,
+    ClientInPath(client): ClientInPath,
 ) -> Result<StatusCode, Problem> {
     let command = || AdminQuery::Disconnect(client.as_str().into());
     let is_found = apply_on_owner(&broker, command).await?;
@@ -410,14 +429,14 @@ pub(crate) async fn disconnect_client(
         .ok_or_else(no_client)
 }
 
-declare!(kick_client: access = Administrator, scope = Connections, cluster = Owner);
+declare!(kick_client: access = Administrator, scope = Connections, cluster = Owner, admits_tenants = true);
 /// Disconnect a client and end its session
 ///
 /// The client gets 0x98, Administrative action, and may reconnect. Its queued messages are lost, and its will is published.
 #[utoipa::path(delete, path = "/clients/{clientid}", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 204, description = "The session has ended")))]
 pub(crate) async fn kick_client(
     broker: BrokerHandle,
-    PathParams(client): PathParams,
+    ClientInPath(client): ClientInPath,
 ) -> Result<StatusCode, Problem> {
     let has_ended = apply_on_owner(&broker, || AdminQuery::End(client.as_str().into())).await?;
     has_ended
@@ -425,16 +444,18 @@ pub(crate) async fn kick_client(
         .ok_or_else(no_client)
 }
 
-declare!(kick_clients: access = Administrator, scope = Connections, cluster = Broadcast(First));
+declare!(kick_clients: access = Administrator, scope = Connections, cluster = Broadcast(First), admits_tenants = true);
 /// Disconnect several clients and end their sessions
 ///
 /// Client IDs without a session are ignored.
 #[utoipa::path(post, path = "/clients/kickout/bulk", tag = "Clients", request_body = [String], responses((status = 204, description = "Their sessions have ended")))]
 pub(crate) async fn kick_clients(
     broker: BrokerHandle,
+    namespace: Namespace,
     Body(clients): Body<Vec<String>>,
 ) -> Result<StatusCode, Problem> {
     for client in clients {
+        let client = namespace.client_id(&client);
         apply_on_owner(&broker, || AdminQuery::End(client.as_str().into())).await?;
     }
     Ok(StatusCode::NO_CONTENT)
@@ -469,12 +490,13 @@ pub(crate) async fn clear_client_acl_cache(
         .ok_or_else(no_client)
 }
 
-declare!(list_client_subscriptions: access = Viewer, scope = Connections, cluster = Owner);
+declare!(list_client_subscriptions: access = Viewer, scope = Connections, cluster = Owner, admits_tenants = true);
 /// List all subscriptions of a client
 #[utoipa::path(get, path = "/clients/{clientid}/subscriptions", tag = "Clients", params(("clientid" = String, Path,)), responses((status = 200, body = [Subscription])))]
 pub(crate) async fn list_client_subscriptions(
     broker: BrokerHandle,
-    PathParams(client): PathParams,
+    namespace: Namespace,
+    ClientInPath(client): ClientInPath,
 ) -> Result<Json<Vec<Subscription>>, Problem> {
     find(&broker, &client).await?;
     let filter = SubscriptionFilter {
@@ -482,5 +504,6 @@ pub(crate) async fn list_client_subscriptions(
         ..SubscriptionFilter::default()
     };
     let (data, _) = subscriptions::read(&broker, PageSpec::everything(), filter).await?;
-    Ok(Json(data))
+    let own = data.into_iter().filter_map(|it| it.within(&namespace));
+    Ok(Json(own.collect()))
 }

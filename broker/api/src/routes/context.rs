@@ -7,9 +7,9 @@ use axum::{Extension, RequestPartsExt as _};
 use broker_control::BrokerHandle;
 use serde_json::Value;
 
-use crate::auth::{Caller, Role};
+use crate::auth::{Caller, Namespace, Role};
 use crate::middleware::ApiAuth;
-use crate::request::{CONFIRM, OPEN_ACCESS};
+use crate::request::{CONFIRM, OPEN_ACCESS, PathParams, Problem};
 
 /// The broker, the API's accounts, and the authenticated sender of a request.
 #[derive(Clone)]
@@ -48,5 +48,18 @@ impl FromRequestParts<BrokerHandle> for Context {
                 .get(CONFIRM)
                 .is_some_and(|it| it == OPEN_ACCESS),
         })
+    }
+}
+
+/// The broker's ID of the client that the path names in the request's [`Namespace`].
+pub(crate) struct ClientInPath(pub(crate) String);
+
+impl<S: Send + Sync> FromRequestParts<S> for ClientInPath {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let PathParams(own) = PathParams::<String>::from_request_parts(parts, state).await?;
+        let Ok(namespace) = Namespace::from_request_parts(parts, state).await;
+        Ok(Self(namespace.client_id(&own)))
     }
 }

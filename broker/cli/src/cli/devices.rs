@@ -27,6 +27,9 @@ pub enum DevicesCommand {
         /// Maximum number of devices; default: all
         #[arg(long)]
         limit: Option<usize>,
+        /// Act within this isolated tenant, with its own device IDs
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
         /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
@@ -37,6 +40,9 @@ pub enum DevicesCommand {
     Revoke {
         /// Device ID
         id: String,
+        /// Act within this isolated tenant, with its own device IDs
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
         /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
@@ -45,6 +51,9 @@ pub enum DevicesCommand {
     Show {
         /// Device ID
         id: String,
+        /// Act within this isolated tenant, with its own device IDs
+        #[arg(long, value_name = "NAME")]
+        tenant: Option<String>,
         /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,
@@ -79,6 +88,9 @@ pub struct EnrolArguments {
     /// Give existing devices and users a new secret, and lift their revocation
     #[arg(long)]
     pub replace: bool,
+    /// Act within this isolated tenant, with its own device IDs
+    #[arg(long, value_name = "NAME")]
+    pub tenant: Option<String>,
     /// The target broker.
     #[command(flatten)]
     pub broker: BrokerArguments,
@@ -86,7 +98,8 @@ pub struct EnrolArguments {
 
 /// The arguments of `skein devices remove`.
 #[derive(Debug, Args)]
-#[command(group(ArgGroup::new("devices").required(true).args(["ids", "names", "prefix", "tenant"])))]
+#[command(group(ArgGroup::new("devices").required(true).multiple(true).args(["ids", "names", "prefix", "tenant"])))]
+#[command(group(ArgGroup::new("selection").args(["ids", "names", "prefix"])))]
 pub struct RemoveArguments {
     /// Device IDs
     #[arg(value_name = "ID")]
@@ -95,12 +108,12 @@ pub struct RemoveArguments {
     #[arg(long, value_name = "FILE")]
     pub names: Option<PathBuf>,
     /// Character encoding of a file without a byte order mark, such as gbk; default: utf-8
-    #[arg(long, value_name = "LABEL", conflicts_with_all = ["ids", "prefix", "tenant"])]
+    #[arg(long, value_name = "LABEL", conflicts_with_all = ["ids", "prefix"])]
     pub encoding: Option<Encoding>,
     /// All enrolled devices whose ID starts with this text
     #[arg(long)]
     pub prefix: Option<String>,
-    /// All enrolled devices of this tenant; if tenants are isolated, all its sessions, users and retained messages
+    /// All enrolled devices of this tenant; if tenants are isolated, all its sessions, users and retained messages. With IDs or a prefix: those devices of an isolated tenant
     #[arg(long)]
     pub tenant: Option<String>,
     /// Also delete the retained messages that match this filter, which must contain `${clientid}` for each device's ID

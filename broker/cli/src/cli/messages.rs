@@ -21,6 +21,9 @@ pub struct RequestArguments {
     /// How long to wait, at most 5m; the message expires then
     #[arg(long, value_name = "DURATION", default_value = "10s")]
     pub timeout: Interval,
+    /// Act within this isolated tenant, with its own topics
+    #[arg(long, value_name = "NAME")]
+    pub tenant: Option<String>,
     /// Quality of service
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(0..=2))]
     pub qos: u8,

@@ -7,7 +7,7 @@ use broker_access::table_record;
 use serde_json::{Value, json};
 
 use super::PATH;
-use crate::broker::{Broker, CliError};
+use crate::broker::{Broker, CliError, in_tenant};
 use crate::users::generate::names;
 use crate::{EnrolArguments, private};
 
@@ -63,9 +63,10 @@ fn enrol_batches(
     out: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<(), CliError> {
+    let path = in_tenant(PATH, arguments.tenant.as_deref());
     for (index, batch) in ids.chunks(BATCH).enumerate() {
         let request = json!({ "ids": batch, "replace": arguments.replace });
-        let response = broker.request("POST", PATH, &request.to_string());
+        let response = broker.post_idempotent(&path, &request.to_string());
         if response.is_err() && index > 0 {
             let done = index * BATCH;
             writeln!(

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::PATH;
 use crate::RemoveArguments;
-use crate::broker::{Broker, CliError, parse_response};
+use crate::broker::{Broker, CliError, Query, parse_response};
 use crate::escape::one_line;
 use crate::users::generate::names;
 
@@ -32,7 +32,14 @@ pub(super) fn remove(
     out: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> Result<(), CliError> {
-    let path = format!("{PATH}/remove/bulk?dry_run={}", !arguments.yes);
+    let mut query = Query::default();
+    query.add("dry_run", Some(&(!arguments.yes).to_string()));
+    let within = arguments.tenant.as_deref();
+    query.add(
+        "tenant",
+        within.filter(|_| whole_tenant(arguments).is_none()),
+    );
+    let path = query.append_to(&format!("{PATH}/remove/bulk"));
     let (mut total, mut unknown) = (Value::Null, Vec::<Value>::new());
     let broker = broker.clone().if_match(arguments.if_match.as_deref());
     let mut confirmation = "--yes".to_owned();
@@ -70,7 +77,7 @@ pub(super) fn remove(
     if !arguments.broker.json {
         if !is_empty {
             writeln!(out, "Removed. The IDs are banned.")?;
-        } else if arguments.tenant.is_some() {
+        } else if whole_tenant(arguments).is_some() {
             writeln!(out, "With tenants.isolate, the tenant is banned.")?;
         }
     }
@@ -81,12 +88,23 @@ pub(super) fn remove(
     Ok(())
 }
 
+/// The tenant, if nothing selects among its devices.
+fn whole_tenant(arguments: &RemoveArguments) -> Option<&str> {
+    let is_whole =
+        arguments.ids.is_empty() && arguments.names.is_none() && arguments.prefix.is_none();
+    arguments.tenant.as_deref().filter(|_| is_whole)
+}
+
 fn requests(arguments: &RemoveArguments, errors: &mut dyn Write) -> Result<Vec<Value>, CliError> {
     let ids = match &arguments.names {
         Some(file) => names(file, arguments.encoding, errors)?,
         None => arguments.ids.clone(),
     };
-    let (prefix, tenant, retained) = (&arguments.prefix, &arguments.tenant, &arguments.retained);
+    let (prefix, tenant, retained) = (
+        &arguments.prefix,
+        whole_tenant(arguments),
+        &arguments.retained,
+    );
     if ids.is_empty() {
         return Ok(vec![
             json!({"prefix": prefix, "tenant": tenant, "retained": retained}),

@@ -77,6 +77,15 @@ impl Password {
             .is_some_and(|salt| salt.starts_with(DEVICE_MARKER))
     }
 
+    /// The salt that [`Self::generate_for_device`] was given.
+    #[must_use]
+    pub fn device_salt(&self) -> Option<[u8; 16]> {
+        let fields = self.0.strip_prefix(FORMAT)?.strip_prefix(DEVICE_MARKER)?;
+        let mut salt = [0; 16];
+        hex::decode_to_slice(fields.split_once('$')?.0, &mut salt).ok()?;
+        Some(salt)
+    }
+
     /// Whether this is the fast hash of a generated secret.
     pub(crate) fn is_generated(&self) -> bool {
         self.0

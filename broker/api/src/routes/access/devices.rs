@@ -3,6 +3,7 @@
 pub(crate) mod enrol;
 pub(crate) mod import;
 pub(crate) mod remove;
+pub(crate) mod repeat;
 pub(crate) mod revoke;
 
 use core::time::Duration;
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::users::read_error;
+use crate::auth::Namespace;
 use crate::cluster;
 use crate::request::{PageMeta, PageSpec, Parameters, PathParams, Problem, run_blocking, time};
 use crate::routes::clients::presence::PresenceView;
@@ -74,13 +76,14 @@ pub(crate) struct DevicesPage {
     meta: PageMeta,
 }
 
-declare!(list_devices: access = Viewer, scope = AccessControl, cluster = Local);
+declare!(list_devices: access = Viewer, scope = AccessControl, cluster = Local, admits_tenants = true);
 /// List enrolled devices, ordered by ID
 ///
 /// A request examines at most 5000 users, so a page can be short or empty although another follows. Follow `cursor` until it is missing.
 #[utoipa::path(get, path = "/devices", tag = "Devices", params(DevicesQuery), responses((status = 200, body = DevicesPage)))]
 pub(crate) async fn list_devices(
     broker: BrokerHandle,
+    namespace: Namespace,
     Parameters(query): Parameters<DevicesQuery>,
 ) -> Result<Json<DevicesPage>, Problem> {
     let limit = query.limit.unwrap_or(100);
@@ -94,20 +97,22 @@ pub(crate) async fn list_devices(
         .map(str::parse::<Interval>)
         .transpose();
     let missing = missing.map_err(|why| Problem::bad_request(format!("`missing` {why}")))?;
-    let (users, prefix) = (broker.stored_users(), query.prefix.unwrap_or_default());
-    let from = query.cursor.unwrap_or_default();
+    let users = broker.stored_users();
+    let [prefix, from] =
+        [query.prefix, query.cursor].map(|it| namespace.client_id(&it.unwrap_or_default()));
     let paging = PageSpec {
         from: Box::from(&*from),
         skip: 0,
         limit,
         page: None,
     };
-    let (mut ids, mut next) =
+    let (mut ids, next) =
         run_blocking(move || scan(&users, &prefix, &from).map_err(|it| read_error(&it))).await?;
     if query.state.is_none() && missing.is_none() {
         ids.truncate(limit + 1);
     }
-    let mut data = describe(&broker, ids).await?;
+    let mut next = next.and_then(|it| namespace.own_id(&it).map(Box::<str>::from));
+    let mut data = describe(&broker, &namespace, ids).await?;
     data.retain(|device| {
         query.state.is_none_or(|state| state == device.state)
             && missing.is_none_or(|least| device.offline_for >= Some(least.0))
@@ -120,15 +125,17 @@ pub(crate) async fn list_devices(
     Ok(Json(DevicesPage { data, meta }))
 }
 
-declare!(show_device: access = Viewer, scope = AccessControl, cluster = Local);
+declare!(show_device: access = Viewer, scope = AccessControl, cluster = Local, admits_tenants = true);
 /// Show an enrolled device
 #[utoipa::path(get, path = "/devices/{clientid}", tag = "Devices", params(("clientid" = String, Path,)), responses((status = 200, body = Device)))]
 pub(crate) async fn show_device(
     broker: BrokerHandle,
+    namespace: Namespace,
     PathParams(id): PathParams,
 ) -> Result<Json<Device>, Problem> {
+    let id = namespace.client_id(&id);
     require_device(&broker, &id).await?;
-    let device = describe(&broker, vec![id.into()]).await?.pop();
+    let device = describe(&broker, &namespace, vec![id.into()]).await?.pop();
     device.map(Json).ok_or_else(no_device)
 }
 
@@ -171,7 +178,11 @@ fn users_with_prefix(
 }
 
 /// Adds what all nodes know about the devices.
-async fn describe(broker: &BrokerHandle, ids: Vec<Box<str>>) -> Result<Vec<Device>, Problem> {
+async fn describe(
+    broker: &BrokerHandle,
+    namespace: &Namespace,
+    ids: Vec<Box<str>>,
+) -> Result<Vec<Device>, Problem> {
     let mut found = broker.presence(&ids).await.map_err(|error| {
         Problem::unavailable(format!("the state of the devices can't be read: {error}"))
     })?;
@@ -192,7 +203,7 @@ async fn describe(broker: &BrokerHandle, ids: Vec<Box<str>>) -> Result<Vec<Devic
         let seen_at = presence.as_ref().map(|it| it.last.seen_at);
         let seen_at = seen_at.or_else(|| session.as_ref().map(|it| it.disconnected_at));
         Device {
-            clientid,
+            clientid: namespace.own_id(&clientid).unwrap_or_default().into(),
             state,
             revoked_at: revoked_at.map(time::text),
             offline_for: seen_at

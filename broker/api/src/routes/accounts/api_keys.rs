@@ -194,6 +194,26 @@ pub(crate) async fn delete_api_key(
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// Deletes the stored keys of a tenant, unless it is a dry run, and returns their number.
+pub(crate) async fn remove_keys_of_tenant(
+    context: &Context,
+    tenant: &str,
+    is_dry_run: bool,
+) -> Result<usize, Problem> {
+    let _editing = context.auth.live.edit().await;
+    let accounts = context.auth.live.accounts();
+    let mut count = 0;
+    for (name, key) in &accounts.stored_keys {
+        if key.tenant.as_deref() == Some(tenant) {
+            count += 1;
+            if !is_dry_run {
+                store(context, (KEYS, name), None::<&StoredKey>).await?;
+            }
+        }
+    }
+    Ok(count)
+}
+
 /// An API scope
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ScopeView {

@@ -2,6 +2,8 @@
 
 use core::fmt;
 use core::str::FromStr;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::LazyLock;
 
 use axum::Json;
 use base64::Engine as _;
@@ -14,7 +16,9 @@ use store_model::{EntryKey, Number};
 use utoipa::{IntoParams, ToSchema};
 
 use super::stored::{self, SessionReader};
-use crate::request::{PageMeta, PageSpec, Parameters, PathParams, Problem, time};
+use crate::auth::Namespace;
+use crate::request::{PageMeta, PageSpec, Parameters, Problem, time};
+use crate::routes::context::ClientInPath;
 
 /// Payload bytes shown per message. Longer payloads are truncated.
 const PAYLOAD_BYTES_MAX: usize = 16 << 10;
@@ -39,6 +43,23 @@ struct Cursor {
     skip: usize,
     /// The priority and number of the last entry read from disk.
     after: Option<(u8, Number)>,
+}
+
+impl Cursor {
+    /// Encrypts the number for a tenant, because a shard numbers the messages of all tenants. The reverse `rounds` decrypt it.
+    fn encrypted(mut self, namespace: &Namespace, rounds: [u8; 4]) -> Self {
+        static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+        const HALF: u64 = 0xffff_ffff;
+        if let (Some((_, Number(number))), Some(tenant)) = (&mut self.after, namespace.tenant()) {
+            // A Feistel network.
+            let (mut left, mut right) = (*number >> 32, *number & HALF);
+            for round in rounds {
+                (left, right) = (right, left ^ (KEY.hash_one((tenant, round, right)) & HALF));
+            }
+            *number = (right << 32) | left;
+        }
+        self
+    }
 }
 
 impl fmt::Display for Cursor {
@@ -95,11 +116,11 @@ pub(crate) struct ClientMessages {
 }
 
 impl ClientMessage {
-    fn new(view: MessageView, has_payload: bool) -> Self {
+    fn new(view: MessageView, namespace: &Namespace, has_payload: bool) -> Self {
         let shown = view.payload_bytes.min(PAYLOAD_BYTES_MAX);
         let message = view.message.filter(|_| has_payload);
         Self {
-            topic: view.topic,
+            topic: namespace.own_topic(&view.topic).unwrap_or_default(),
             qos: view.qos.bits(),
             payload_size: view.payload_bytes,
             publish_at: time::text(view.since),
@@ -112,13 +133,14 @@ impl ClientMessage {
 /// Reads a page of a client's in-flight messages if `are_sent`, otherwise of its queued ones.
 async fn read(
     broker: &BrokerHandle,
+    namespace: &Namespace,
     client: &str,
     query: &MessagesQuery,
     are_sent: bool,
 ) -> Result<Json<ClientMessages>, Problem> {
     let limit = query.limit.unwrap_or(usize::MAX).min(ADMIN_ROWS_MAX);
     let paging = PageSpec::<Cursor>::new(query.cursor.as_deref(), None, Some(limit))?;
-    let Cursor { skip, after } = paging.from;
+    let Cursor { skip, after } = paging.from.encrypted(namespace, [4, 3, 2, 1]);
     let wanted = MessagesOf {
         client: client.into(),
         are_sent,
@@ -153,33 +175,50 @@ async fn read(
         None
     };
     let has_payload = query.payload.as_deref() == Some("base64");
-    let row = |view| ClientMessage::new(view, has_payload);
+    let row = |view| ClientMessage::new(view, namespace, has_payload);
     Ok(Json(ClientMessages {
         data: rows.into_iter().map(row).collect(),
-        meta: paging.meta(next),
+        meta: paging.meta(next.map(|it| it.encrypted(namespace, [1, 2, 3, 4]))),
     }))
 }
 
-declare!(list_queued: access = Viewer, scope = Connections, cluster = Owner);
+declare!(list_queued: access = Viewer, scope = Connections, cluster = Owner, admits_tenants = true);
 /// List the next messages in a client's queue
 ///
 /// Messages on disk are included. Pages may skip or repeat messages while the client consumes its queue.
 #[utoipa::path(get, path = "/clients/{clientid}/mqueue_messages", operation_id = "list_waiting", tag = "Clients", params(("clientid" = String, Path,), MessagesQuery), responses((status = 200, body = ClientMessages)))]
 pub(crate) async fn list_queued(
     broker: BrokerHandle,
-    PathParams(client): PathParams,
+    namespace: Namespace,
+    ClientInPath(client): ClientInPath,
     Parameters(query): Parameters<MessagesQuery>,
 ) -> Result<Json<ClientMessages>, Problem> {
-    read(&broker, &client, &query, false).await
+    read(&broker, &namespace, &client, &query, false).await
 }
 
-declare!(list_inflight: access = Viewer, scope = Connections, cluster = Owner);
+declare!(list_inflight: access = Viewer, scope = Connections, cluster = Owner, admits_tenants = true);
 /// List a client's in-flight messages: sent and not yet acknowledged
 #[utoipa::path(get, path = "/clients/{clientid}/inflight_messages", tag = "Clients", params(("clientid" = String, Path,), MessagesQuery), responses((status = 200, body = ClientMessages)))]
 pub(crate) async fn list_inflight(
     broker: BrokerHandle,
-    PathParams(client): PathParams,
+    namespace: Namespace,
+    ClientInPath(client): ClientInPath,
     Parameters(query): Parameters<MessagesQuery>,
 ) -> Result<Json<ClientMessages>, Problem> {
-    read(&broker, &client, &query, true).await
+    read(&broker, &namespace, &client, &query, true).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cursor_hides_its_number_only_from_a_tenant_and_reads_back() {
+        let (plain, tenant) = ("3-77".parse::<Cursor>().unwrap(), Namespace::new(Some("a")));
+        let hidden = plain.encrypted(&tenant, [1, 2, 3, 4]);
+        assert_ne!(hidden.after, plain.after);
+        assert_eq!(hidden.encrypted(&tenant, [4, 3, 2, 1]).after, plain.after);
+        let shown = plain.encrypted(&Namespace::default(), [1, 2, 3, 4]);
+        assert_eq!(shown.after, plain.after);
+    }
 }

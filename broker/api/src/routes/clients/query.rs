@@ -1,7 +1,9 @@
 //! The filters of the client list.
 
 use core::cmp::Reverse;
+use core::fmt;
 use core::net::IpAddr;
+use core::str::FromStr;
 
 use axum::extract::{FromRequestParts, Query};
 use axum::http::Uri;
@@ -13,12 +15,16 @@ use utoipa::{IntoParams, ToSchema};
 use wire_mqtt::Version;
 
 use super::clients;
+use crate::auth::Namespace;
 use crate::request::{
     PageMeta, PageSpec, Problem, gather, gather_counted, gather_if, page_of, time,
 };
 
 /// Maximum number of values of a repeated parameter.
 const VALUES_MAX: usize = 100;
+
+/// The least number of sessions that one step of reading a tenant's page fetches.
+const SCAN_ROWS: usize = 1000;
 
 /// Filters, all of which must match.
 #[derive(Deserialize, IntoParams)]
@@ -88,6 +94,25 @@ enum ConnectionState {
     Disconnected,
 }
 
+/// The last client ID of a tenant's page. A position among all sessions would reveal how many the others have.
+#[derive(Default)]
+struct AfterClient(Vec<u8>);
+
+impl fmt::Display for AfterClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hex::encode(&self.0))
+    }
+}
+
+impl FromStr for AfterClient {
+    type Err = Problem;
+
+    fn from_str(text: &str) -> Result<Self, Problem> {
+        let id = hex::decode(text).map(Self);
+        id.map_err(|_| Problem::bad_request("`cursor` is invalid"))
+    }
+}
+
 impl<S: Sync> FromRequestParts<S> for ClientsQuery {
     type Rejection = Problem;
 
@@ -129,19 +154,12 @@ impl ClientsQuery {
     ) -> Result<(Vec<ClientView>, PageMeta), Problem> {
         let paging = PageSpec::new(self.cursor.as_deref(), self.page, self.limit)?;
         let filter = self.filter()?;
+        self.check_sort(paging.page)?;
         if self.sort.is_some() {
-            let is_repeated = self.clientid.len() > 1 || self.username.len() > 1;
-            if paging.page != Some(1) || self.fields.is_some() || is_repeated {
-                let message = "`sort` can't be combined with paging, `fields` or repeated filters";
-                return Err(Problem::bad_request(message));
-            }
             let views = longest_queues(broker, filter, paging.limit).await?;
             return Ok((views, paging.meta(None)));
         }
-        let has_username = |view: &ClientView| {
-            let is_named = |name: &String| view.username.as_deref() == Some(name);
-            self.username.is_empty() || self.username.iter().any(is_named)
-        };
+        let has_username = |view: &ClientView| self.has_username(view);
         if self.clientid.len() > 1 {
             let mut all = Vec::new();
             for client in &self.clientid {
@@ -178,6 +196,63 @@ impl ClientsQuery {
             gather(broker, paging, filter, AdminQuery::Clients, clients).await?;
         meta.count = Some(broker.snapshot().await.gauges().sessions);
         Ok((views, meta))
+    }
+
+    /// Reads the requested page of a tenant, ordered by ID. Nothing in it depends on other tenants' sessions.
+    pub(super) async fn gather_in_tenant(
+        &self,
+        broker: &BrokerHandle,
+        namespace: &Namespace,
+    ) -> Result<(Vec<ClientView>, PageMeta), Problem> {
+        let paging = PageSpec::<AfterClient>::new(self.cursor.as_deref(), self.page, self.limit)?;
+        self.check_sort(paging.page)?;
+        let mut filter = self.filter()?;
+        filter.client = filter.client.map(|id| namespace.client_id(&id).into());
+        let part = filter.client_part.replace(namespace.client_id("").into());
+        let is_wanted = |view: &ClientView| {
+            namespace.own_id(view.client.as_str()).is_some_and(|id| {
+                id.as_bytes() > paging.from.0.as_slice()
+                    && id.contains(part.as_deref().unwrap_or_default())
+                    && (self.clientid.is_empty() || self.clientid.iter().any(|it| it == id))
+                    && self.has_username(view)
+            })
+        };
+        let rank = |view: &ClientView| Reverse(self.sort.map(|_| view.queued));
+        let end = (paging.skip as usize).saturating_add(paging.limit);
+        let (mut rows, mut count) = (Vec::<ClientView>::new(), 0);
+        let mut step = PageSpec::everything();
+        step.limit = end.max(SCAN_ROWS);
+        loop {
+            let (mut found, meta) =
+                gather(broker, step, filter.clone(), AdminQuery::Clients, clients).await?;
+            found.retain(is_wanted);
+            count += found.len();
+            rows.append(&mut found);
+            rows.sort_by(|one, other| (rank(one), &one.client).cmp(&(rank(other), &other.client)));
+            rows.truncate(end);
+            let Some(cursor) = meta.cursor else { break };
+            step.from = cursor.parse()?;
+        }
+        let rows = rows.split_off(rows.len().min(paging.skip as usize));
+        let last = rows.last().filter(|_| count > end && self.sort.is_none());
+        let last = last.and_then(|view| namespace.own_id(view.client.as_str()));
+        let mut meta = paging.meta(last.map(|id| AfterClient(id.as_bytes().to_vec())));
+        meta.count = paging.page.map(|_| count as u64);
+        Ok((rows, meta))
+    }
+
+    fn check_sort(&self, page: Option<u32>) -> Result<(), Problem> {
+        let is_repeated = self.clientid.len() > 1 || self.username.len() > 1;
+        if self.sort.is_some() && (page != Some(1) || self.fields.is_some() || is_repeated) {
+            let message = "`sort` can't be combined with paging, `fields` or repeated filters";
+            return Err(Problem::bad_request(message));
+        }
+        Ok(())
+    }
+
+    fn has_username(&self, view: &ClientView) -> bool {
+        let is_named = |name: &String| view.username.as_deref() == Some(name);
+        self.username.is_empty() || self.username.iter().any(is_named)
     }
 
     /// The filter for the shards, which omits parameters with several values.

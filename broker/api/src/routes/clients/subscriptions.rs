@@ -7,6 +7,7 @@ use shard_engine::{AdminQuery, AdminReply, ListPage, SubscriptionFilter, Subscri
 use utoipa::{IntoParams, ToSchema};
 use wire_message::{Qos, TopicName};
 
+use crate::auth::Namespace;
 use crate::request::{PageMeta, PageSpec, Parameters, Problem, gather, gather_counted};
 use crate::routes::cluster::nodes;
 
@@ -55,6 +56,17 @@ pub(crate) struct Subscription {
     rh: u8,
     /// Whether the subscription is persisted
     durable: bool,
+}
+
+impl Subscription {
+    /// With the names that it has in `namespace`; `None` if it is outside.
+    pub(super) fn within(self, namespace: &Namespace) -> Option<Self> {
+        Some(Self {
+            clientid: namespace.own_id(&self.clientid)?.to_owned(),
+            topic: namespace.own_topic(&self.topic)?.into(),
+            ..self
+        })
+    }
 }
 
 /// A page of subscriptions

@@ -8,13 +8,13 @@ use broker_control::{BrokerHandle, is_memory_critical};
 use serde::Serialize;
 use shard_engine::{AdminQuery, AdminReply, PublishRequest};
 use utoipa::ToSchema;
-use wire_message::{PublisherId, ShardId};
+use wire_message::{PublisherId, ShardId, TopicRef};
 use wire_mqtt::ReasonCode;
 
 pub(crate) use self::message::{
     Encoding, Message, TopicLimits, check_length, publish_request, publish_requests,
 };
-use crate::auth::Scope;
+use crate::auth::{Namespace, Scope};
 use crate::request::{Body, ErrorCode, Problem};
 use crate::routes::context::Context;
 
@@ -34,7 +34,7 @@ pub(crate) struct Published {
     message: Option<&'static str>,
 }
 
-declare!(publish: access = Publisher, scope = Publish, cluster = Local, audited = Publishes);
+declare!(publish: access = Publisher, scope = Publish, cluster = Local, audited = Publishes, admits_tenants = true);
 /// Publish a message
 ///
 /// Status 200 means that the broker has accepted the message, whether or not it has subscribers. With QoS 1 or 2, it is durable by then.
@@ -42,10 +42,11 @@ declare!(publish: access = Publisher, scope = Publish, cluster = Local, audited 
 #[utoipa::path(post, path = "/publish", tag = "Publish", request_body = Message, responses((status = 200, body = Published), (status = 202, body = Published)))]
 pub(crate) async fn publish(
     broker: BrokerHandle,
+    namespace: Namespace,
     Body(message): Body<Message>,
 ) -> Result<(StatusCode, Json<Published>), Problem> {
     let request = publish_request(message, TopicLimits::new(&broker).with_delay(&broker))?;
-    let mut published = publish_all(&broker, vec![request]).await?;
+    let mut published = publish_all(&broker, &namespace, vec![request]).await?;
     let status = status_of(&published);
     Ok((
         status,
@@ -53,17 +54,18 @@ pub(crate) async fn publish(
     ))
 }
 
-declare!(publish_bulk: access = Publisher, scope = Publish, cluster = Local, audited = Publishes);
+declare!(publish_bulk: access = Publisher, scope = Publish, cluster = Local, audited = Publishes, admits_tenants = true);
 /// Publish several messages in order
 ///
 /// If one of them is invalid, none is published. One that is invalid only after `rewrite` ends the request, and those before it are published.
 #[utoipa::path(post, path = "/publish/bulk", tag = "Publish", request_body = [Message], responses((status = 200, body = [Published]), (status = 202, body = [Published])))]
 pub(crate) async fn publish_bulk(
     broker: BrokerHandle,
+    namespace: Namespace,
     Body(messages): Body<Vec<Message>>,
 ) -> Result<(StatusCode, Json<Vec<Published>>), Problem> {
     let requests = publish_requests(messages, TopicLimits::new(&broker).with_delay(&broker))?;
-    let published = publish_all(&broker, requests).await?;
+    let published = publish_all(&broker, &namespace, requests).await?;
     Ok((status_of(&published), Json(published)))
 }
 
@@ -87,11 +89,12 @@ fn status_of(published: &[Published]) -> StatusCode {
 /// Publishes all messages through one shard, which preserves their order and routes them to the others.
 async fn publish_all(
     broker: &BrokerHandle,
+    namespace: &Namespace,
     requests: Vec<PublishRequest>,
 ) -> Result<Vec<Published>, Problem> {
     let count = requests.len();
     let mut published = Vec::with_capacity(count);
-    let mut requests = requests.into_iter().peekable();
+    let mut requests = mounted(namespace, requests)?.into_iter().peekable();
     while requests.peek().is_some() {
         let batch: Vec<_> = requests.by_ref().take(BATCH_MAX).collect();
         let (batch_size, before) = (batch.len(), published.len());
@@ -128,6 +131,10 @@ async fn publish_all(
             Some(AdminReply::QueueFull(accepted)) => {
                 (accepted, "a queue that stores the topic".to_owned())
             }
+            // The operator's names are not for a tenant.
+            Some(AdminReply::BufferFull(accepted, _)) if namespace.tenant().is_some() => {
+                (accepted, "a buffer".to_owned())
+            }
             Some(AdminReply::BufferFull(accepted, name)) => {
                 (accepted, format!("the buffer of `{name}`"))
             }
@@ -145,6 +152,22 @@ async fn publish_all(
         }
     }
     Ok(published)
+}
+
+/// The messages with the broker's topics.
+fn mounted(
+    namespace: &Namespace,
+    mut requests: Vec<PublishRequest>,
+) -> Result<Vec<PublishRequest>, Problem> {
+    if namespace.tenant().is_some() {
+        for request in &mut requests {
+            let text = namespace.topic(request.topic.as_str());
+            let topic = TopicRef::from_bytes_lenient(text.as_bytes()).map(TopicRef::to_owned);
+            request.topic =
+                topic.map_err(|error| Problem::bad_request(format!("`topic`: {error}")))?;
+        }
+    }
+    Ok(requests)
 }
 
 fn log_request(request: &PublishRequest) -> Published {

@@ -15,6 +15,7 @@ use utoipa::{IntoParams, ToSchema};
 use wire_message::{ShardId, TopicFilter, TopicName};
 
 use super::payloads::Payloads;
+use crate::auth::Namespace;
 use crate::request::{PageMeta, PageSpec, Parameters, PathParams, Problem, apply_on_owner, time};
 use crate::routes::context::Context;
 
@@ -54,9 +55,14 @@ pub(crate) struct RetainedMessage {
 }
 
 impl RetainedMessage {
-    fn new(view: &RetainedView) -> Self {
+    fn new(view: &RetainedView, namespace: &Namespace) -> Self {
+        let topic = view
+            .message
+            .topic()
+            .as_str()
+            .strip_prefix(namespace.mount());
         Self {
-            topic: view.message.topic().as_str().to_owned(),
+            topic: topic.unwrap_or_default().to_owned(),
             qos: view.message.qos().bits(),
             publish_at: time::text(view.since),
             expire_at: view.until.map(time::text),
@@ -100,20 +106,21 @@ impl FromStr for Cursor {
     }
 }
 
-declare!(list_retained: access = Viewer, scope = Connections, cluster = Local);
+declare!(list_retained: access = Viewer, scope = Connections, cluster = Local, admits_tenants = true);
 /// List retained messages
 #[utoipa::path(get, path = "/mqtt/retainer/messages", tag = "Retained messages", params(RetainedMessagesQuery), responses((status = 200, body = RetainedMessagesPage)))]
 pub(crate) async fn list_retained(
     context: Context,
+    namespace: Namespace,
     Parameters(query): Parameters<RetainedMessagesQuery>,
 ) -> Result<Json<RetainedMessagesPage>, Problem> {
     let paging = PageSpec::<Cursor>::new(query.cursor.as_deref(), query.page, query.limit)?;
     let mut payloads = Payloads::new(&context, query.payload, paging.skip)?;
     let broker = context.broker;
-    let filter = parse_filter(query.topic.as_deref().unwrap_or("#"))?;
-    let (data, next) = gather(&broker, &paging, &filter, &mut payloads).await?;
+    let filter = parse_filter(&namespace, query.topic.as_deref().unwrap_or("#"))?;
+    let (data, next) = gather(&broker, &namespace, &paging, &filter, &mut payloads).await?;
     let mut meta = paging.meta(next);
-    if query.topic.is_none() {
+    if query.topic.is_none() && namespace.tenant().is_none() {
         meta.count = Some(broker.snapshot().await.gauges().retained);
     }
     Ok(Json(RetainedMessagesPage { data, meta }))
@@ -121,6 +128,7 @@ pub(crate) async fn list_retained(
 
 async fn gather(
     broker: &BrokerHandle,
+    namespace: &Namespace,
     paging: &PageSpec<Cursor>,
     filter: &TopicFilter,
     payloads: &mut Payloads,
@@ -134,7 +142,8 @@ async fn gather(
             return Ok((data, Some(Cursor { shard, topic })));
         }
         let has_begun = shard == first && !paging.from.topic.is_empty();
-        let mut after = has_begun.then(|| RetainedCursor::behind(&paging.from.topic));
+        let last = [namespace.mount(), paging.from.topic.as_str()].concat();
+        let mut after = has_begun.then(|| RetainedCursor::behind(&last));
         loop {
             let batch = read_batch(broker, shard, filter.clone(), after).await?;
             let mut rows = batch.rows.iter();
@@ -145,7 +154,7 @@ async fn gather(
                 }
                 data.push(RetainedMessage {
                     payload: payloads.encode(row.message.payload()),
-                    ..RetainedMessage::new(row)
+                    ..RetainedMessage::new(row, namespace)
                 });
                 if data.len() >= paging.limit || payloads.is_full() {
                     break;
@@ -180,8 +189,14 @@ pub(super) async fn read_batch(
     }
 }
 
-fn parse_filter(text: &str) -> Result<TopicFilter, Problem> {
-    let filter = TopicFilter::try_from(text);
+/// The broker's filter for one in `namespace`.
+fn parse_filter(namespace: &Namespace, text: &str) -> Result<TopicFilter, Problem> {
+    let filter = TopicFilter::try_from(text).and_then(|_| {
+        // A `#` also matches its parent level, which is not the tenant's.
+        let is_all = text == "#" && namespace.tenant().is_some();
+        let own = if is_all { "+/#" } else { text };
+        TopicFilter::try_from([namespace.mount(), own].concat().as_str())
+    });
     filter.map_err(|error| Problem::bad_request(format!("`topic`: {error}")))
 }
 
@@ -195,38 +210,40 @@ fn no_message() -> Problem {
     Problem::not_found(message)
 }
 
-declare!(show_retained: access = Viewer, scope = Connections, cluster = Local);
+declare!(show_retained: access = Viewer, scope = Connections, cluster = Local, admits_tenants = true);
 /// Show a retained message, with payload
 #[utoipa::path(get, path = "/mqtt/retainer/message/{topic}", tag = "Retained messages", params(("topic" = String, Path,)), responses((status = 200, body = RetainedMessage)))]
 pub(crate) async fn show_retained(
     broker: BrokerHandle,
+    namespace: Namespace,
     PathParams(topic): PathParams,
 ) -> Result<Json<RetainedMessage>, Problem> {
     parse_topic(&topic)?;
-    let filter = parse_filter(&topic)?;
+    let filter = parse_filter(&namespace, &topic)?;
     for shard in broker.shards() {
         let batch = read_batch(&broker, shard, filter.clone(), None).await?;
         if let Some(view) = batch.rows.first() {
             let payload = STANDARD.encode(view.message.payload());
             return Ok(Json(RetainedMessage {
                 payload: Some(payload),
-                ..RetainedMessage::new(view)
+                ..RetainedMessage::new(view, &namespace)
             }));
         }
     }
     Err(no_message())
 }
 
-declare!(delete_retained: access = Administrator, scope = Connections, cluster = Local);
+declare!(delete_retained: access = Administrator, scope = Connections, cluster = Local, admits_tenants = true);
 /// Delete a retained message
 ///
 /// Subscribers are not notified.
 #[utoipa::path(delete, path = "/mqtt/retainer/message/{topic}", operation_id = "forget_retained", tag = "Retained messages", params(("topic" = String, Path,)), responses((status = 204, description = "Deleted")))]
 pub(crate) async fn delete_retained(
     broker: BrokerHandle,
+    namespace: Namespace,
     PathParams(topic): PathParams,
 ) -> Result<StatusCode, Problem> {
-    let topic = parse_topic(&topic)?;
+    let topic = parse_topic(&[namespace.mount(), topic.as_str()].concat())?;
     let is_deleted = apply_on_owner(&broker, || AdminQuery::DeleteRetained(topic.clone())).await?;
     is_deleted
         .then_some(StatusCode::NO_CONTENT)
@@ -249,16 +266,22 @@ pub(crate) struct DeletedCount {
     count: u64,
 }
 
-declare!(delete_matching: access = Administrator, scope = Connections, cluster = Local);
+declare!(delete_matching: access = Administrator, scope = Connections, cluster = Local, admits_tenants = true);
 /// Delete all retained messages that match a topic filter
 ///
 /// Subscribers are not notified.
 #[utoipa::path(delete, path = "/mqtt/retainer/messages", operation_id = "forget_matching", tag = "Retained messages", params(DeleteQuery), responses((status = 200, body = DeletedCount)))]
 pub(crate) async fn delete_matching(
     broker: BrokerHandle,
+    namespace: Namespace,
     Parameters(query): Parameters<DeleteQuery>,
 ) -> Result<Json<DeletedCount>, Problem> {
-    let count = sweep(&broker, &parse_filter(&query.topic)?, Sweep::Delete).await?;
+    let count = sweep(
+        &broker,
+        &parse_filter(&namespace, &query.topic)?,
+        Sweep::Delete,
+    )
+    .await?;
     Ok(Json(DeletedCount { count }))
 }
 

@@ -13,6 +13,7 @@ use utoipa::{IntoParams, ToSchema};
 use wire_message::{ShardId, TopicFilter};
 
 use super::retained::read_batch;
+use crate::auth::Namespace;
 use crate::request::{Cursor, PageSpec, Parameters, Problem};
 
 /// Time limit of a scan. Full: the response is marked as partial.
@@ -59,17 +60,23 @@ pub(crate) struct RetainedTree {
     partial: bool,
 }
 
-declare!(list_retained_levels: access = Viewer, scope = Connections, cluster = Local);
+declare!(list_retained_levels: access = Viewer, scope = Connections, cluster = Local, admits_tenants = true);
 /// List one level of the retained topic tree, with counts
 ///
 /// With `search`, it reads all retained topics below `prefix`, for up to five seconds.
 #[utoipa::path(get, path = "/mqtt/retainer/tree", tag = "Retained messages", params(TreeQuery), responses((status = 200, body = RetainedTree)))]
 pub(crate) async fn list_retained_levels(
     broker: BrokerHandle,
+    namespace: Namespace,
     Parameters(query): Parameters<TreeQuery>,
 ) -> Result<Json<RetainedTree>, Problem> {
     let limit = PageSpec::<Cursor>::new(None, None, query.limit)?.limit;
-    let prefix = query.prefix.as_deref().unwrap_or_default();
+    let prefix = [
+        namespace.mount(),
+        query.prefix.as_deref().unwrap_or_default(),
+    ]
+    .concat();
+    let prefix = prefix.as_str();
     let filter = filter_below(prefix)?;
     let search = query.search.as_deref().unwrap_or_default().to_lowercase();
     let deadline = Instant::now() + SCAN_TIME_MAX;
@@ -88,7 +95,7 @@ pub(crate) async fn list_retained_levels(
             } else {
                 let after = (!step.from.is_empty()).then(|| RetainedCursor::at(&step.from));
                 let batch = read_batch(&broker, shard, filter.clone(), after).await?;
-                search_batch(&batch, prefix, &search)
+                search_batch(&batch, (namespace.mount(), prefix), &search)
             };
             tree.count += found.count;
             for branch in found.listed {
@@ -128,10 +135,14 @@ async fn count_branches(
     }
 }
 
-/// The topics of a batch that contain `search`, which is in lower case.
-fn search_batch(batch: &RetainedPage, prefix: &str, search: &str) -> Branches {
+/// The topics of a batch that contain `search`, which is in lower case, after `mount`.
+fn search_batch(batch: &RetainedPage, (mount, prefix): (&str, &str), search: &str) -> Branches {
     let topics = batch.rows.iter().map(|row| row.message.topic().as_str());
-    let matching = topics.filter(|topic| topic.to_lowercase().contains(search));
+    let matching = topics.filter(|topic| {
+        topic
+            .strip_prefix(mount)
+            .is_some_and(|own| own.to_lowercase().contains(search))
+    });
     let listed: Vec<_> = matching
         .filter_map(|topic| topic.strip_prefix(prefix))
         .map(|rest| Branch {

@@ -3,20 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Json;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use broker_access::{Password, User, is_valid_username};
+use broker_access::{Password, User, UserKey, is_valid_username};
 use broker_config::Effective;
-use broker_control::{UserChange, random_bytes};
+use broker_control::{UserChange, UserStore, random_bytes};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use shard_engine::limits::ACTIVITY_ID_BYTES_MAX;
 use utoipa::ToSchema;
 
+use super::repeat::Secrets;
 use super::revoke::{BANS, revoked_at};
+use crate::auth::Namespace;
 use crate::request::{AuditNames, Audited, Body, ErrorCode, Problem, run_blocking};
 use crate::routes::access::List;
-use crate::routes::access::users::{AUTHENTICATOR, write_error};
+use crate::routes::access::users::{AUTHENTICATOR, read_error, write_error};
 use crate::routes::context::Context;
 use crate::routes::node::configs;
 
@@ -27,7 +29,7 @@ const DEVICES_MAX: usize = 10_000;
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Enrolment {
-    /// Each becomes a client ID, a user name and usually a topic level
+    /// Each becomes a client ID, a user name and usually a topic level. In a tenant, the user name is `tenant:NAME:ID`
     ids: Vec<String>,
     /// Give existing devices and users of these names a new secret, and lift their revocation. Without it, they fail the request
     #[serde(default)]
@@ -59,22 +61,37 @@ impl Audited for Enrolment {
     }
 }
 
-declare!(enrol_devices: access = Administrator, scope = AccessControl, cluster = Local);
+declare!(enrol_devices: access = Administrator, scope = AccessControl, cluster = Local, admits_tenants = true);
 /// Enrol up to 10000 devices, atomically
 ///
 /// Each becomes a user of the built-in database that is bound to the client ID of the same name. Only this response contains the secrets.
 /// The built-in database is added to `authentication` if it is missing.
-#[utoipa::path(post, path = "/devices", tag = "Devices", request_body = Enrolment, responses((status = 201, body = EnrolledDevices)))]
+#[utoipa::path(post, path = "/devices", tag = "Devices", params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "A random text. For at least an hour, the same request with the same key and credentials gets the same secrets, from any node")), request_body = Enrolment, responses((status = 201, body = EnrolledDevices)))]
 pub(crate) async fn enrol_devices(
     context: Context,
+    namespace: Namespace,
+    headers: HeaderMap,
     Body(Enrolment { ids, replace }): Body<Enrolment>,
 ) -> Result<Response, Problem> {
-    check_ids(&ids).map_err(Problem::bad_request)?;
+    let names: Vec<_> = ids.iter().map(|id| namespace.client_id(id)).collect();
+    let checked = check_ids(&ids).and_then(|()| check_ids(&names));
+    checked.map_err(Problem::bad_request)?;
+    let secrets = Secrets::new(&headers, &json!([names, replace]))?;
     let (broker, config) = (&context.broker, context.broker.config());
-    check_tenants(&config)?;
+    let mut unbound = Vec::new();
+    if namespace.tenant().is_none() {
+        check_tenants(&config)?;
+        unbound = unbound_listeners(&config);
+    } else if broker.user_keys().await == [UserKey::ClientId] {
+        let message =
+            "a tenant's devices need the built-in database with `user_id_type = username`";
+        return Err(Problem::bad_request(message));
+    }
     let mut bans = Vec::new();
     for by in BANS {
-        let revoked = ids.iter().filter(|id| revoked_at(broker, by, id).is_some());
+        let revoked = names
+            .iter()
+            .filter(|id| revoked_at(broker, by, id).is_some());
         bans.extend(revoked.map(|id| (by, Box::<str>::from(id.as_str()))));
     }
     if let Some((_, id)) = bans.first().filter(|_| !replace) {
@@ -83,48 +100,75 @@ pub(crate) async fn enrol_devices(
     }
     let authenticator_added = ensure_authenticator(&context).await?;
     let users = broker.stored_users();
-    let data = run_blocking(move || {
-        let generated = ids.iter().map(|id| generate(id));
-        let (data, changes): (Vec<_>, Vec<_>) = generated.collect::<Result<_, Problem>>()?;
-        let existing = if replace {
-            users.change(&changes).map(|()| None)
-        } else {
-            users.create(&changes)
-        };
-        if let Some(id) = existing.map_err(|error| write_error(&error))? {
-            let message = format!(
-                "the device or user `{id}` already exists; choose other IDs (`--first` continues the numbering), or use `replace`, after which its old secret no longer works"
-            );
-            return Err(Problem::new(ErrorCode::AlreadyExists, message));
-        }
-        Ok(data)
+    let data: Vec<_> = run_blocking(move || {
+        let passwords = store(&users, &names, replace, secrets.as_ref())?;
+        let all = ids.into_iter().zip(names).zip(passwords);
+        let data = all.map(|((clientid, username), password)| DeviceCredentials {
+            clientid,
+            username,
+            password,
+        });
+        Ok(data.collect())
     })
     .await?;
     broker.unban(bans).await?;
     let enrolled = EnrolledDevices {
         data,
         authenticator_added,
-        unbound_listeners: unbound_listeners(&config),
+        unbound_listeners: unbound,
     };
     let headers = [(header::CACHE_CONTROL, "no-store")];
     Ok((StatusCode::CREATED, headers, Json(enrolled)).into_response())
 }
 
+/// Stores the devices, unless the request is a repetition, and returns their secrets. Blocks on the user database.
+fn store(
+    users: &UserStore,
+    names: &[String],
+    replace: bool,
+    secrets: Option<&Secrets>,
+) -> Result<Vec<String>, Problem> {
+    let _turn = secrets.map(|_| Secrets::wait_for_turn());
+    if let Some(secrets) = secrets {
+        let recalled = names.iter().map(|name| {
+            let user = users.find(name).map_err(|error| read_error(&error))?;
+            Ok(user.and_then(|it| secrets.recall(&it.password)))
+        });
+        if let Some(passwords) = recalled.collect::<Result<Option<Vec<_>>, Problem>>()? {
+            return Ok(passwords);
+        }
+    }
+    let generated = names.iter().map(|name| generate(name, secrets));
+    let (passwords, changes): (Vec<_>, Vec<_>) = generated.collect::<Result<_, Problem>>()?;
+    let existing = if replace {
+        users.change(&changes).map(|()| None)
+    } else {
+        users.create(&changes)
+    };
+    if let Some(id) = existing.map_err(|error| write_error(&error))? {
+        let message = format!(
+            "the device or user `{id}` already exists; choose other IDs (`--first` continues the numbering), or use `replace`, after which its old secret no longer works"
+        );
+        return Err(Problem::new(ErrorCode::AlreadyExists, message));
+    }
+    Ok(passwords)
+}
+
 /// Makes a new secret for a device.
-pub(super) fn generate(id: &str) -> Result<(DeviceCredentials, UserChange), Problem> {
+pub(super) fn generate(
+    id: &str,
+    secrets: Option<&Secrets>,
+) -> Result<(String, UserChange), Problem> {
     let random = || random_bytes::<16>().map_err(|error| Problem::unavailable(error.to_string()));
-    let generated = Password::generate_for_device(&random()?, &random()?);
+    let salt = random()?;
+    let secret = secrets.map_or_else(random, |it| Ok(it.derive(&salt)))?;
+    let generated = Password::generate_for_device(&secret, &salt);
     let (password, hash) = generated.map_err(|error| Problem::unavailable(error.to_string()))?;
     let user = User {
         password: hash,
         superuser: false,
     };
-    let credentials = DeviceCredentials {
-        clientid: id.to_owned(),
-        username: id.to_owned(),
-        password,
-    };
-    Ok((credentials, UserChange::Set(id.into(), user)))
+    Ok((password, UserChange::Set(id.into(), user)))
 }
 
 pub(super) fn check_ids(ids: &[String]) -> Result<(), String> {
@@ -167,7 +211,7 @@ pub(super) fn check_id(id: &str) -> Result<(), String> {
 
 pub(super) fn check_tenants(config: &[Effective]) -> Result<(), Problem> {
     if setting(config, "tenants.isolate") == Some("true") {
-        let message = "devices can't be enrolled with `tenants.isolate`, because tenants can have the same client ID; generate users instead";
+        let message = "with `tenants.isolate`, a device must be enrolled in a `tenant`, and can't be imported";
         return Err(Problem::bad_request(message));
     }
     Ok(())
@@ -183,9 +227,12 @@ pub(crate) async fn ensure_authenticator(context: &Context) -> Result<bool, Prob
     if is_listed && is_in_use {
         return Ok(false);
     }
-    // Enrolling must not admit users that the operator has locked out, or has restricted to SCRAM.
-    let users = context.broker.stored_users();
-    if is_listed || is_in_use || run_blocking(move || Ok(!users.is_empty())).await? {
+    // Enrolling must not admit users that the operator has locked out, or has restricted to SCRAM. A tenant changes no setting.
+    let (users, is_confined) = (
+        context.broker.stored_users(),
+        context.caller.tenant.is_some(),
+    );
+    if is_listed || is_in_use || is_confined || run_blocking(move || Ok(!users.is_empty())).await? {
         let message = "devices need an enabled `password_based` authenticator with `backend = built_in_database`; add or enable it yourself, because it also admits the other built-in users";
         return Err(Problem::bad_request(message));
     }

@@ -19,7 +19,7 @@ use wire_message::{ClientId, Seed, TopicFilter};
 
 use self::selection::Selection;
 use super::revoke::BANS;
-use crate::auth::Scope;
+use crate::auth::{Namespace, Scope};
 use crate::cluster;
 use crate::request::{
     AuditNames, Audited, Body, EntityTag, ErrorCode, IfMatch, Parameters, Problem, run_blocking,
@@ -36,7 +36,7 @@ const NAMES_MAX: usize = 20;
 #[derive(Deserialize, Serialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct DeviceRemoval {
-    /// Up to 10000 device IDs, enrolled or not. With `tenants.isolate`, each is `tenant:NAME:ID`
+    /// Up to 10000 device IDs, enrolled or not. With `tenants.isolate`, each is `tenant:NAME:ID`, unless the request is within a tenant
     ids: Option<Vec<String>>,
     /// All enrolled devices whose ID starts with this text
     prefix: Option<String>,
@@ -85,6 +85,21 @@ pub(crate) struct RemovedDevices {
     retained_messages: u64,
 }
 
+impl DeviceRemoval {
+    /// The same selection with the broker's IDs.
+    fn within(mut self, namespace: &Namespace) -> Result<Self, Problem> {
+        if namespace.tenant().is_some() && self.tenant.is_some() {
+            let message = "within a tenant, select devices by `ids` or `prefix`";
+            return Err(Problem::bad_request(message));
+        }
+        let names = self.ids.iter_mut().flatten().chain(&mut self.prefix);
+        for name in names.filter(|it| !it.is_empty()) {
+            *name = namespace.client_id(name);
+        }
+        Ok(self)
+    }
+}
+
 impl Audited for DeviceRemoval {
     fn audit(&self, names: &mut AuditNames) {
         for (kind, value) in [
@@ -100,7 +115,7 @@ impl Audited for DeviceRemoval {
     }
 }
 
-declare!(remove_devices: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true, precondition = Handler);
+declare!(remove_devices: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true, precondition = Handler, admits_tenants = true);
 /// Remove devices by ID, prefix or tenant
 ///
 /// Deletes their credentials, sessions with queues and wills, delayed messages, built-in ACL rules and last-seen records on all nodes, and the retained
@@ -110,6 +125,7 @@ declare!(remove_devices: access = Administrator, scope = AccessControl, cluster 
 #[utoipa::path(post, path = "/devices/remove/bulk", tag = "Devices", params(RemovalOptions), request_body = DeviceRemoval, responses((status = 200, body = RemovedDevices)))]
 pub(crate) async fn remove_devices(
     context: Context,
+    namespace: Namespace,
     if_match: IfMatch,
     options: Result<Parameters<RemovalOptions>, Problem>,
     body: Result<Body<DeviceRemoval>, Problem>,
@@ -119,6 +135,7 @@ pub(crate) async fn remove_devices(
         return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
     }
     let (Parameters(RemovalOptions { dry_run }), Body(request)) = (options?, body?);
+    let request = request.within(&namespace)?;
     let selection = Selection::new(&context.broker, &request).await?;
     let retained = Retained::new(request.retained.clone(), &selection)?;
     let mut remover = Remover::new(context.clone(), &request, dry_run);
@@ -134,6 +151,10 @@ pub(crate) async fn remove_devices(
     if !dry_run && !remover.removal.is_complete() {
         let message = "the devices are banned, but their removal is incomplete, because a node failed or a partition was unavailable or moving; repeat it";
         return Err(Problem::unavailable(message));
+    }
+    let report = &mut remover.report;
+    for id in report.names.iter_mut().chain(&mut report.unknown) {
+        *id = namespace.own_id(id).unwrap_or_default().to_owned();
     }
     Ok((remover.tag(&request), Json(remover.report)))
 }

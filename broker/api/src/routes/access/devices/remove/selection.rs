@@ -7,6 +7,7 @@ use broker_control::{BrokerHandle, wall_time};
 use wire_message::ClientId;
 
 use super::DeviceRemoval;
+use crate::auth::Namespace;
 use crate::request::{Problem, run_blocking};
 use crate::routes::access::devices::enrol::{check_ids, unbound_listeners};
 use crate::routes::access::devices::users_with_prefix;
@@ -42,7 +43,11 @@ impl Selection {
         let is_isolated = broker.is_set_to("tenants.isolate", "true");
         let selector = match (&request.ids, &request.prefix, &request.tenant) {
             (Some(ids), None, None) => Selector::ids(broker, ids, is_isolated).await?,
-            (None, Some(_), None) if is_isolated => return Err(needs_tenant()),
+            (None, Some(prefix), None)
+                if is_isolated && ClientId::within_tenant(prefix).is_none() =>
+            {
+                return Err(needs_tenant());
+            }
             (None, Some(prefix), None) if !prefix.is_empty() => Selector::Prefix(prefix.clone()),
             (None, None, Some(tenant)) => Selector::tenant(broker, tenant, is_isolated).await?,
             _ => {
@@ -78,7 +83,7 @@ impl Selection {
             }
             Selector::Prefix(prefix) => prefix.clone(),
             Selector::Tenant(_, Some(_)) => String::new(),
-            Selector::Tenant(_, None) => return Ok(None),
+            Selector::Tenant(tenant, None) => Namespace::new(Some(tenant.as_str())).client_id(""),
         };
         loop {
             let (users, prefix, after) =
@@ -92,14 +97,23 @@ impl Selection {
                 return Ok(None);
             };
             self.after = Some(last.clone());
-            found.retain(|(_, user)| self.is_isolated || user.password.is_for_device());
-            if let Selector::Tenant(tenant, Some(rules)) = &self.selector {
-                found.retain(|(name, _)| rules.is_user_of_tenant(name, tenant));
-            }
+            found.retain(|(name, user)| self.selects(name, user.password.is_for_device()));
             if !found.is_empty() {
                 return Ok(Some(found.into_iter().map(|(name, _)| name).collect()));
             }
         }
+    }
+
+    /// Whether a user that has the selected prefix is selected.
+    fn selects(&self, name: &str, is_device: bool) -> bool {
+        let Selector::Tenant(tenant, Some(rules)) = &self.selector else {
+            return is_device;
+        };
+        // A tenant chooses the IDs of its devices, so the rules must not assign them to another.
+        if self.is_isolated && is_device && ClientId::within_tenant(name).is_some() {
+            return name.split(':').nth(1) == Some(tenant.as_str());
+        }
+        (self.is_isolated || is_device) && rules.is_user_of_tenant(name, tenant)
     }
 }
 
