@@ -3,8 +3,10 @@
 //! The standard input of a child is a socket that carries frames in both directions. A frame is a
 //! tag, a length of four bytes, and that many bytes. Each request gets one reply.
 
+mod matches;
 mod pool;
 mod program;
+mod rewrite;
 mod worker;
 
 use std::io::{self, Read, Write};

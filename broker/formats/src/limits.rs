@@ -93,6 +93,11 @@ pub const JQ_IDLE_MAX: usize = 8;
 /// Full: the cache is emptied.
 pub const JQ_PROGRAMS_MAX: usize = 256;
 
+/// Compiled regular expressions that a jq process keeps.
+///
+/// Full: the cache is emptied.
+pub const JQ_REGEXES_MAX: usize = 32;
+
 /// Characters of a library's error message, which can quote data.
 ///
 /// Full: the rest is left out.

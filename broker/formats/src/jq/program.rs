@@ -1,30 +1,40 @@
 //! A jq program, compiled and run by `jaq`. Nothing here bounds its time or its memory.
 
 use jaq_core::data::JustLut;
+use jaq_core::load::parse::Def;
 use jaq_core::load::{self, Arena, File, Loader};
-use jaq_core::{Compiler, Ctx, Filter, Vars};
-use jaq_json::{Num, Val};
+use jaq_core::native::{Fun, bome, v};
+use jaq_core::{Compiler, Ctx, Filter, Native, Vars};
+use jaq_json::{Error, Num, Val};
 use shard_rules::limits::{JSON_BYTES_MAX, JSON_DEPTH_MAX};
+
+use super::matches::matches;
+use super::rewrite::rewrite;
+
+/// The definition that holds the rewritten program, because `jaq` loads a program only from text.
+const MAIN: &str = "__main";
 
 pub(super) struct Program(Filter<JustLut<Val>>);
 
 impl Program {
     pub(super) fn compile(code: &str) -> Result<Self, String> {
+        let body = load::parse(code, |parser| parser.term()).ok_or_else(|| diagnose(code))?;
         let own = load::parse(include_str!("prelude.jq"), |parser| parser.defs());
-        let definitions = jaq_core::defs().chain(jaq_std::defs());
-        let definitions = definitions.chain(jaq_json::defs());
-        let definitions = definitions.chain(own.expect("the prelude is valid"));
-        let functions = jaq_core::funs().chain(jaq_std::funs());
-        let arena = Arena::default();
+        let library = jaq_core::defs().chain(jaq_std::defs());
+        let library = library.chain(jaq_json::defs());
+        let library: Vec<_> = library.chain(own.expect("the prelude is valid")).collect();
+        let mut definitions: Vec<Def<&str>> = library;
+        definitions.push(Def {
+            name: MAIN,
+            args: Vec::new(),
+            body: rewrite(body),
+        });
+        let (arena, code) = (Arena::default(), MAIN);
         let modules = Loader::new(definitions).load(&arena, File { code, path: () });
-        let modules = modules.map_err(|errors| {
-            let first = errors.first().and_then(|(_, error)| syntax_error(error));
-            first.unwrap_or_default()
-        })?;
-        if load::import(&modules, |_| Err(String::new())).is_err() {
-            return Err(NO_MODULES.to_owned());
-        }
-        let compiler = Compiler::default().with_funs(functions.chain(jaq_json::funs()));
+        let modules = modules.map_err(|_| "the program cannot be loaded")?;
+        let functions = own_functions().into_iter().chain(jaq_core::funs());
+        let functions = functions.chain(jaq_std::funs()).chain(jaq_json::funs());
+        let compiler = Compiler::default().with_funs(functions);
         compiler.compile(modules).map(Self).map_err(|errors| {
             let first = errors.iter().flat_map(|(_, names)| names).next();
             let first = first.map(|(name, kind)| format!("undefined {} `{name}`", kind.as_str()));
@@ -55,11 +65,43 @@ impl Program {
     }
 }
 
-const NO_MODULES: &str = "modules and files cannot be imported";
+/// These come before `jaq`'s functions of the same names.
+fn own_functions() -> [Fun<JustLut<Val>>; 2] {
+    let to_json = Native::<JustLut<Val>>::new(|(_, value)| {
+        let mut json = String::new();
+        let written = write(&mut json, &value, 0).map_err(Error::str);
+        bome(written.map(|()| Val::from(json)))
+    });
+    let find = Native::<JustLut<Val>>::new(|(mut context, value)| {
+        let (flags, pattern) = (context.pop_var(), context.pop_var());
+        let found = match (text(&value), text(&pattern), text(&flags)) {
+            (Some(value), Some(pattern), Some(flags)) => matches(value, pattern, flags),
+            _ => Err(format!("{value} cannot be matched with {pattern}")),
+        };
+        bome(found.map_err(Error::str))
+    });
+    [("tojson", v(0), to_json), ("__matches", v(2), find)]
+}
+
+fn text(value: &Val) -> Option<&str> {
+    let Val::TStr(bytes) = value else {
+        return None;
+    };
+    str::from_utf8(bytes).ok()
+}
+
+/// Why `code` is not a term. A valid program that is none has a module directive.
+fn diagnose(code: &str) -> String {
+    let arena = Arena::default();
+    let loaded = Loader::new(Vec::new()).load(&arena, File { code, path: () });
+    let errors = loaded.err().unwrap_or_default();
+    let first = errors.first().and_then(|(_, error)| syntax_error(error));
+    first.unwrap_or_else(|| "modules and files cannot be imported".to_owned())
+}
 
 fn syntax_error(error: &load::Error<&str>) -> Option<String> {
     let (expected, found) = match error {
-        load::Error::Io(_) => return Some(NO_MODULES.to_owned()),
+        load::Error::Io(_) => return None,
         load::Error::Lex(all) => all.first().map(|(what, at)| (what.as_str(), *at))?,
         load::Error::Parse(all) => all.first().map(|(what, at)| (what.as_str(), *at))?,
     };
@@ -82,7 +124,8 @@ fn write(out: &mut String, value: &Val, depth: usize) -> Result<(), String> {
         Val::Null | Val::Bool(_) | Val::Num(_) => out.push_str(&value.to_string()),
         Val::BStr(bytes) | Val::TStr(bytes) => {
             let text = str::from_utf8(bytes).or(Err("a result is not UTF-8 text"))?;
-            out.push_str(&serde_json::Value::from(text).to_string());
+            let json = serde_json::Value::from(text).to_string();
+            out.push_str(&json.replace('\x7f', r"\u007f"));
         }
         Val::Arr(items) => {
             out.push('[');
@@ -114,15 +157,21 @@ fn write(out: &mut String, value: &Val, depth: usize) -> Result<(), String> {
     Ok(())
 }
 
-/// jq has one type of number, so a whole one has no fraction.
+/// jq has one type of number, so a whole one has no fraction. It has an exponent in place of 5 leading or 16 trailing zeros.
 fn float(number: f64) -> String {
     if number.is_nan() {
-        "null".to_owned()
-    } else if number.abs() < 1e17 && number.fract() == 0.0 {
-        format!("{number}")
-    } else {
-        format!("{:?}", number.clamp(f64::MIN, f64::MAX))
+        return "null".to_owned();
     }
+    let number = number.clamp(f64::MIN, f64::MAX);
+    let plain = number.to_string();
+    let is_small = plain.trim_start_matches('-').starts_with("0.0000");
+    if !is_small && !plain.ends_with("0000000000000000") {
+        return plain;
+    }
+    let scientific = format!("{number:e}");
+    let (digits, exponent) = scientific.split_once('e').unwrap_or_default();
+    let sign = if is_small { '-' } else { '+' };
+    format!("{digits}e{sign}{:0>2}", exponent.trim_start_matches('-'))
 }
 
 fn close(out: &mut String, bracket: char) {
