@@ -50,6 +50,15 @@ impl FeatureLevel {
     /// The replicated configuration may have `dashboard.sso`, and the users that it creates.
     pub const SINGLE_SIGN_ON: Self = Self(4);
 
+    /// A schema may consist of several files.
+    pub const SCHEMA_FILES: Self = Self(4);
+
+    /// Nodes withdraw delayed messages by topic and publisher.
+    pub const DELAYED_BY_TOPIC: Self = Self(4);
+
+    /// All nodes leave an MQTT source to the one that holds its session.
+    pub const SOURCE_FAILOVER: Self = Self(4);
+
     /// The highest level that this version supports.
     pub const LATEST: Self = Self(4);
 

@@ -152,6 +152,7 @@ async fn route(
     Ok(match fan_out {
         FanOut::Owner | FanOut::Import => call.find().await,
         FanOut::Broadcast(merge) => call.broadcast(merge).await,
+        FanOut::Sweep(merge) => sweep(&call, merge).await?,
         FanOut::Gather(merge) => call.gather(merge).await,
         FanOut::Pages { has_cursor } => pages::gather(&call, has_cursor).await?,
         FanOut::Files => streams::concatenate(&call).await,
@@ -160,6 +161,26 @@ async fn route(
             call.local().await
         }
     })
+}
+
+/// A broadcast that must reach every running node. The others have taken over what a stopped one held.
+async fn sweep(call: &Call, merge: Merge) -> Result<Response, Problem> {
+    let response = call.broadcast(merge).await;
+    let has_failed = |target: &Target| {
+        REQUEST_STATE.with(|state| {
+            state
+                .failed_nodes
+                .borrow()
+                .iter()
+                .any(|it| it.node == target.name)
+        })
+    };
+    if call.targets.iter().any(|it| it.is_up && has_failed(it)) {
+        return Err(Problem::unavailable(
+            "not all nodes have applied it, so repeat the request",
+        ));
+    }
+    Ok(response)
 }
 
 /// Names the nodes in a header, and in the body if that is a JSON object.

@@ -5,6 +5,7 @@ mod bridges;
 mod config;
 mod cutover;
 mod dashboard;
+mod delayed;
 mod devices;
 mod gateways;
 mod help;
@@ -15,6 +16,7 @@ mod plugins;
 mod rule_engine;
 mod rules;
 mod running;
+mod schemas;
 mod streams;
 mod users;
 mod webhooks;
@@ -34,6 +36,7 @@ pub use bridges::{
 pub use config::{ConfigCommand, ConfigExportArguments};
 pub use cutover::{CutoverArguments, CutoverCommand};
 pub use dashboard::DashboardCommand;
+pub use delayed::DelayedCommand;
 pub use devices::{DevicesCommand, EnrolArguments, RemoveArguments};
 pub use gateways::{GatewayCommand, GatewaysArguments, OneGateway};
 pub use messages::{RequestArguments, SubscribeArguments};
@@ -50,6 +53,7 @@ pub use running::{
     EvacuationArguments, ListenerChange, ListenersArguments, PublishArguments, RetainedCommand,
     SubscriptionsCommand, WatchArguments,
 };
+pub use schemas::SchemasCommand;
 pub use streams::{
     QueueDeadLettersCommand, QueueSettings, QueuesCommand, StreamCommand, StreamName, StreamRange,
     StreamSettings, StreamsCommand,
@@ -96,6 +100,9 @@ pub enum Command {
     /// Back up, restore, check or repair a broker's data
     #[command(subcommand)]
     Data(DataCommand),
+    /// List or withdraw the delayed messages of a running broker
+    #[command(subcommand)]
+    Delayed(DelayedCommand),
     /// Start simulated devices with a rule, a flow and a stream on a running broker, or remove them
     Demo(DemoArguments),
     /// Describe this command line.
@@ -132,6 +139,9 @@ pub enum Command {
     RuleEngine(RuleEngineCommand),
     /// Run the broker until SIGTERM or SIGINT
     Run(RunArguments),
+    /// List, add or delete the payload schemas of a running broker
+    #[command(subcommand)]
+    Schemas(SchemasCommand),
     /// Declare, read, purge and replay the streams of a running broker
     #[command(subcommand)]
     Streams(StreamsCommand),

@@ -2,6 +2,7 @@
 
 mod decode;
 mod encode;
+mod link;
 
 use std::collections::BTreeMap;
 
@@ -47,8 +48,8 @@ enum DefaultValue {
 }
 
 impl Avro {
-    pub(crate) fn compile(source: &Json) -> Result<Self, String> {
-        let mut source = source.clone();
+    pub(crate) fn compile(mut source: Json, files: Vec<Json>) -> Result<Self, String> {
+        link::link(&mut source, files)?;
         hide_defaults(&mut source);
         let schema = Schema::parse(source).map_err(|error| error.to_string())?;
         let mut compiler = Compiler::default();

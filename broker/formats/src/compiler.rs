@@ -76,7 +76,7 @@ impl SchemaCompiler {
         }
     }
 
-    /// Compiles the documents of `schema_registry.schemas`: `{type, source, description}` by name.
+    /// Compiles the documents of `schema_registry.schemas`: `{type, source, files, description}` by name.
     ///
     /// # Errors
     ///
@@ -93,19 +93,25 @@ impl SchemaCompiler {
     }
 
     /// Compiles a new schema ahead of the change that adds it. Its limits are stricter than those of [`Self::registry`], so
-    /// that slower nodes accept it too.
+    /// that slower nodes accept it too. It may import `others`.
     ///
     /// # Errors
     ///
     /// It is malformed or exceeds a [limit](crate::limits).
-    pub fn precompile(&self, name: &str, document: &Json) -> Result<Arc<CompiledSchema>, Error> {
+    pub fn precompile(
+        &self,
+        name: &str,
+        document: &Json,
+        others: &BTreeMap<String, Json>,
+    ) -> Result<Arc<CompiledSchema>, Error> {
         let in_use = self
             .compiled()
             .values()
             .filter_map(Weak::upgrade)
             .collect::<Vec<_>>();
         let room = REGISTRY_BYTES_MAX.saturating_sub(in_use.iter().map(|it| it.bytes).sum());
-        Source::parse(document)
+        let others = others.iter().map(|(name, it)| (name.as_str(), it));
+        Source::parse(name, document, &others.collect())
             .and_then(|source| self.compile(source, Some(NEW_CPU_SECONDS_MAX), room))
             .map_err(|message| Error::new(name, &message))
     }

@@ -19,6 +19,7 @@ mod avro;
 mod binary;
 mod child;
 mod compiler;
+mod files;
 mod jq;
 mod json_schema;
 mod protobuf;

@@ -10,6 +10,16 @@ use core::time::Duration;
 /// Full: the schema is refused.
 pub const SOURCE_BYTES_MAX: usize = 256 * 1024;
 
+/// The further files of a schema, with the schemas that it imports.
+///
+/// Full: the schema is refused.
+pub const FILES_MAX: usize = 256;
+
+/// Bytes of those files together.
+///
+/// Full: the schema is refused.
+pub const FILES_BYTES_MAX: usize = 1024 * 1024;
+
 /// Levels of arrays and objects in the source of an Avro or JSON schema.
 ///
 /// Full: the schema is refused.

@@ -10,6 +10,7 @@ use protox::file::{File, FileResolver, GoogleFileResolver};
 use shard_rules::EvalError;
 
 use crate::binary::{Result, abridged};
+use crate::files::{BUILT_IN, SchemaFile, candidates};
 
 const FILE: &str = "source";
 
@@ -89,26 +90,49 @@ impl Type {
     }
 }
 
-/// Serves the schema and Google's well-known types, which are built into the library.
-struct Resolver(String);
+/// Serves the main file, the further ones, and Google's well-known types, which are built into the library.
+struct Resolver {
+    main: String,
+    files: Vec<SchemaFile>,
+}
 
 impl FileResolver for Resolver {
     fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        match name {
-            FILE => File::from_source(name, &self.0),
-            _ => GoogleFileResolver::new().open_file(name),
+        if name == FILE {
+            return File::from_source(name, &self.main);
+        }
+        if name.starts_with(BUILT_IN)
+            && let Ok(file) = GoogleFileResolver::new().open_file(name)
+        {
+            return Ok(file);
+        }
+        match candidates(&self.files, name).as_slice() {
+            [] => Err(protox::Error::file_not_found(name)),
+            [file] => File::from_source(name, &file.source),
+            [one, other, ..] => Err(protox::Error::new(format!(
+                "the import `{name}` can mean `{}` or `{}`",
+                one.name, other.name
+            ))),
         }
     }
 }
 
 impl Protobuf {
-    pub(crate) fn compile(source: &str) -> Result<Self, String> {
-        let mut compiler = protox::Compiler::with_file_resolver(Resolver(source.to_owned()));
-        // Only the debug format has the line and the column.
-        let opened = compiler.open_file(FILE);
-        let pool = opened
-            .map_err(|error| format!("{error:?}"))?
-            .descriptor_pool();
+    pub(crate) fn compile(source: &str, files: &[SchemaFile]) -> Result<Self, String> {
+        let mut compiler = protox::Compiler::with_file_resolver(Resolver {
+            main: source.to_owned(),
+            files: files.to_vec(),
+        });
+        let opened = compiler.open_file(FILE).map_err(|error| {
+            let remedy = if error.is_file_not_found() {
+                ": add it to the schema's `files`"
+            } else {
+                ""
+            };
+            // Only the debug format has the line and the column.
+            format!("{error:?}{remedy}")
+        });
+        let pool = opened?.descriptor_pool();
         let mut names = BTreeMap::new();
         for (at, message) in pool.all_messages().enumerate() {
             names.insert(message.full_name().to_owned(), at);

@@ -11,8 +11,9 @@ use shard_rules::{Context, EvalError, Formats, SchemaRef, Value};
 
 use crate::avro::Avro;
 use crate::binary::abridged;
+use crate::files::{SchemaFile, add_schemas};
 use crate::json_schema::JsonSchema;
-use crate::limits::{SOURCE_BYTES_MAX, SOURCE_DEPTH_MAX};
+use crate::limits::{FILES_BYTES_MAX, FILES_MAX, SOURCE_BYTES_MAX, SOURCE_DEPTH_MAX};
 use crate::protobuf::Protobuf;
 use crate::{CompiledSchema, JqPool};
 
@@ -45,6 +46,8 @@ pub(crate) enum Schema {
 struct Document {
     r#type: String,
     source: String,
+    #[serde(default)]
+    files: Vec<SchemaFile>,
     #[serde(default, rename = "description")]
     _description: String,
 }
@@ -54,6 +57,7 @@ struct Document {
 pub(crate) struct Source {
     kind: String,
     text: String,
+    files: Vec<SchemaFile>,
 }
 
 impl Error {
@@ -83,8 +87,9 @@ impl Registry {
         compile: impl Fn(Source) -> Result<Arc<CompiledSchema>, String>,
     ) -> Result<Self, Error> {
         let mut registry = Self::default();
-        for (name, document) in documents {
-            let schema = Source::parse(document).and_then(&compile);
+        let documents: BTreeMap<_, _> = documents.into_iter().collect();
+        for (&name, document) in &documents {
+            let schema = Source::parse(name, document, &documents).and_then(&compile);
             let schema = schema.map_err(|message| Error::new(name, &message))?;
             registry.schemas.insert(name.to_owned(), schema);
         }
@@ -119,7 +124,7 @@ impl Default for Registry {
     fn default() -> Self {
         static SPARKPLUG: OnceLock<Schema> = OnceLock::new();
         let sparkplug = SPARKPLUG.get_or_init(|| {
-            let schema = Protobuf::compile(include_str!("sparkplug_b.proto"));
+            let schema = Protobuf::compile(include_str!("sparkplug_b.proto"), &[]);
             Schema::Protobuf(schema.expect("the built-in schema is valid"))
         });
         Self {
@@ -182,23 +187,43 @@ impl Formats for Registry {
 }
 
 impl Source {
-    pub(crate) fn parse(document: &Json) -> Result<Self, String> {
-        let document = Document::deserialize(document).map_err(|error| error.to_string())?;
+    /// The source of the schema `name`, with those of `documents` that it imports.
+    pub(crate) fn parse(
+        name: &str,
+        document: &Json,
+        documents: &BTreeMap<&str, &Json>,
+    ) -> Result<Self, String> {
+        let mut document = Document::deserialize(document).map_err(|error| error.to_string())?;
         if document.source.len() > SOURCE_BYTES_MAX {
             return Err(format!("`source` is longer than {SOURCE_BYTES_MAX} bytes"));
+        }
+        check_size(&document.files)?;
+        if document.r#type == "protobuf" {
+            add_schemas(
+                (name, document.source.as_str()),
+                &mut document.files,
+                documents,
+            );
+            check_size(&document.files)?;
         }
         Ok(Self {
             kind: document.r#type,
             text: document.source,
+            files: document.files,
         })
     }
 
     /// Compiles on a thread of its own: the libraries recurse with large frames, so the caller's stack may not suffice.
     pub(crate) fn compile(&self, stack_bytes: usize) -> Result<Schema, String> {
         let compile = || match self.kind.as_str() {
-            "protobuf" => Protobuf::compile(&self.text).map(Schema::Protobuf),
-            "avro" => Avro::compile(&parse(&self.text)?).map(Schema::Avro),
-            "json" => JsonSchema::compile(&parse(&self.text)?).map(Schema::Json),
+            "protobuf" => Protobuf::compile(&self.text, &self.files).map(Schema::Protobuf),
+            "avro" => {
+                let files = self.files.iter().map(|it| parse(&it.name, &it.source));
+                let files = files.collect::<Result<Vec<_>, String>>()?;
+                Avro::compile(parse("source", &self.text)?, files).map(Schema::Avro)
+            }
+            "json" if !self.files.is_empty() => Err("a JSON Schema cannot have `files`".to_owned()),
+            "json" => JsonSchema::compile(&parse("source", &self.text)?).map(Schema::Json),
             other => Err(format!(
                 "`type` must be `protobuf`, `avro` or `json`, found `{other}`"
             )),
@@ -217,7 +242,17 @@ impl Source {
     }
 }
 
-fn parse(source: &str) -> Result<Json, String> {
+fn check_size(files: &[SchemaFile]) -> Result<(), String> {
+    let bytes: usize = files.iter().map(|it| it.name.len() + it.source.len()).sum();
+    if files.len() > FILES_MAX || bytes > FILES_BYTES_MAX {
+        return Err(format!(
+            "`files` has more than {FILES_MAX} files or {FILES_BYTES_MAX} bytes"
+        ));
+    }
+    Ok(())
+}
+
+fn parse(name: &str, source: &str) -> Result<Json, String> {
     fn depth(json: &Json) -> usize {
         match json {
             Json::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
@@ -228,8 +263,8 @@ fn parse(source: &str) -> Result<Json, String> {
     match serde_json::from_str(source) {
         Ok(json) if depth(&json) <= SOURCE_DEPTH_MAX => Ok(json),
         Ok(_) => Err(format!(
-            "`source` is nested more than {SOURCE_DEPTH_MAX} levels deep"
+            "`{name}` is nested more than {SOURCE_DEPTH_MAX} levels deep"
         )),
-        Err(error) => Err(format!("`source` is not JSON: {error}")),
+        Err(error) => Err(format!("`{name}` is not JSON: {error}")),
     }
 }

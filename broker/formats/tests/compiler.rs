@@ -1,5 +1,6 @@
 //! Schemas whose compilation would take unbounded time, memory or stack.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_formats::{SchemaCompiler, SchemaOrigin, run_schema_worker};
@@ -22,7 +23,11 @@ fn document(kind: &str, source: &str) -> Value {
 }
 
 fn refusal(kind: &str, source: &str) -> String {
-    let compiled = SchemaCompiler::with_arguments(WORKER).precompile("s", &document(kind, source));
+    let compiled = SchemaCompiler::with_arguments(WORKER).precompile(
+        "s",
+        &document(kind, source),
+        &BTreeMap::new(),
+    );
     compiled.unwrap_err().message
 }
 
@@ -48,7 +53,7 @@ fn a_schema_is_compiled_once_while_it_is_in_use() {
         SchemaCompiler::with_arguments(WORKER),
         document("avro", "\"int\""),
     );
-    let ahead = compiler.precompile("s", &schema).unwrap();
+    let ahead = compiler.precompile("s", &schema, &BTreeMap::new()).unwrap();
     let registry = compiler.registry([("s", &schema)], SchemaOrigin::Change);
     assert_eq!(Arc::strong_count(&ahead), 2);
     let decoded = Shard::new(registry.unwrap()).value("schema_decode('s', payload)", [2]);
@@ -60,7 +65,10 @@ fn a_schema_is_compiled_once_while_it_is_in_use() {
 fn a_worker_that_cannot_start_is_reported_with_its_cause() {
     let compiler = SchemaCompiler::with_arguments(&["--no-such-option"]);
     let schema = document("avro", "\"int\"");
-    let message = compiler.precompile("s", &schema).unwrap_err().message;
+    let message = compiler
+        .precompile("s", &schema, &BTreeMap::new())
+        .unwrap_err()
+        .message;
     let expected = "cannot start a process to compile it: it ended during startup";
     assert!(message.starts_with(expected), "{message}");
     assert!(message.contains("no-such-option"), "{message}");
@@ -108,7 +116,13 @@ fn a_schema_that_takes_too_much_memory_is_refused_except_at_the_start() {
 #[test]
 fn all_schemas_together_have_a_memory_limit() {
     let (compiler, mut kept) = (SchemaCompiler::with_arguments(WORKER), Vec::new());
-    let compile = |mark| compiler.precompile("s", &document("protobuf", &long_names(90, mark)));
+    let compile = |mark| {
+        compiler.precompile(
+            "s",
+            &document("protobuf", &long_names(90, mark)),
+            &BTreeMap::new(),
+        )
+    };
     let error = (0..40).find_map(|mark| compile(mark).map(|schema| kept.push(schema)).err());
     let expected = "all schemas together would need more than 256 MiB";
     assert_eq!(error.unwrap().message, expected);

@@ -212,7 +212,11 @@ impl Integration {
         blocking(move || {
             // The work outlasts a request that is cancelled.
             let _permit = permit;
-            let compiled = shared.compiler.schemas.precompile(&name, &document);
+            let compiled =
+                shared
+                    .compiler
+                    .schemas
+                    .precompile(&name, &document, &shared.catalog().schemas);
             compiled.map_err(|error| schema_error(&error))
         })
         .await

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use broker_connectors::{History, Plan, Roster};
-use broker_control::{BrokerHandle, ClusterView, MemberState, NodeId, random_bytes, write_private};
+use broker_control::{
+    BrokerHandle, ClusterView, FeatureLevel, MemberState, NodeId, random_bytes, write_private,
+};
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 use tracing::warn;
@@ -26,9 +28,6 @@ const INTERVAL: Duration = Duration::from_millis(250);
 
 /// The pause before the file is written again after a failure.
 const RETRY: Duration = Duration::from_secs(10);
-
-/// The first feature level whose nodes all share the session of a source.
-const SHARED_SESSIONS: u16 = 4;
 
 /// Keeps the [`History`] in the data directory.
 pub(crate) struct HistoryFile {
@@ -137,7 +136,7 @@ pub(crate) async fn place(shared: &Shared, plan: &Plan) {
 
 fn roster(broker: &BrokerHandle, view: &ClusterView) -> Roster {
     let (id, mut live) = broker.live_nodes().unwrap_or_default();
-    let is_upgrading = view.features.level < SHARED_SESSIONS;
+    let is_upgrading = view.features.level < FeatureLevel::SOURCE_FAILOVER.0;
     if is_upgrading && live.iter().any(|&node| is_upgraded(view, node)) {
         live.retain(|&node| is_upgraded(view, node));
     }
@@ -164,7 +163,8 @@ fn is_upgraded(view: &ClusterView, node: NodeId) -> bool {
             .version
             .as_ref()
             .is_some_and(|it| !it.starts_with("0.6."));
-        Some(&it.name) == name && (is_later || it.max_feature_level >= Some(SHARED_SESSIONS))
+        Some(&it.name) == name
+            && (is_later || it.max_feature_level >= Some(FeatureLevel::SOURCE_FAILOVER.0))
     })
 }
 

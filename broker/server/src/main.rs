@@ -113,12 +113,11 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         }
         Command::Cutover(command) => broker_cli::cutover(&command, environment(), out, errors),
         Command::Data(command) => broker_cli::data(&command, environment(), out, errors),
+        Command::Delayed(command) => broker_cli::delayed(&command, environment(), out, errors),
         Command::Demo(arguments) => broker_cli::demo(&arguments, environment(), out, errors),
         Command::Describe(command) => broker_cli::describe(&command, out, errors),
         Command::Devices(command) => broker_cli::devices(&command, environment(), out, errors),
-        Command::Gateways(arguments) => {
-            broker_cli::gateways(&arguments, environment(), out, errors)
-        }
+        Command::Gateways(command) => broker_cli::gateways(&command, environment(), out, errors),
         Command::Keys(command) => broker_cli::keys(&command, random_bytes()?, out, errors),
         Command::Listeners(arguments) => {
             broker_cli::listeners(&arguments, environment(), out, errors)
@@ -137,6 +136,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         Command::RuleEngine(command) => {
             broker_cli::rule_engine(&command, environment(), out, errors)
         }
+        Command::Schemas(command) => broker_cli::schemas(&command, environment(), out, errors),
         Command::Subscribe(filter) => broker_cli::subscribe(&filter, environment(), out, errors),
         Command::Subscriptions(command) => {
             broker_cli::subscriptions(&command, environment(), out, errors)

@@ -18,6 +18,8 @@ pub(crate) enum FanOut {
     Import,
     /// A change to node-local state, sent to all nodes.
     Broadcast(Merge),
+    /// The same, but it fails unless all nodes that are up have applied it.
+    Sweep(Merge),
     /// A query of all nodes.
     Gather(Merge),
     /// A paginated list, read node by node.

@@ -118,6 +118,7 @@ fn other_fan_out((own, declaration): &(Method, Declaration), method: &Method) ->
         FanOut::Local | FanOut::ByQuery(_) => false,
         FanOut::NamedInPath | FanOut::NamedInPathIfUp | FanOut::Owner | FanOut::Import => true,
         FanOut::Broadcast(_)
+        | FanOut::Sweep(_)
         | FanOut::Gather(_)
         | FanOut::Pages { .. }
         | FanOut::Files

@@ -12,7 +12,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Get started", "run demo dashboard status"),
     (
         "Clients and messages",
-        "clients subscriptions topics publish subscribe request retained streams queues",
+        "clients subscriptions topics publish subscribe request retained delayed streams queues",
     ),
     (
         "Access control",
@@ -20,7 +20,7 @@ const GROUPS: [(&str, &str); 7] = [
     ),
     (
         "Data integration",
-        "rule-engine connectors actions sources plugins",
+        "rule-engine connectors actions sources schemas plugins",
     ),
     (
         "Monitor and diagnose",

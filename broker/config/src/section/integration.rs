@@ -23,7 +23,7 @@ section! {
 section! {
     /// Payload schemas for rules.
     pub struct SchemaRegistryConfig {
-        /// A schema: `type` (`protobuf`, `avro` or `json`), `source` and `description`.
+        /// A schema: `type` (`protobuf`, `avro` or `json`), `source`, `description`, and the `files` that it imports, each with `name` and `source`.
         schemas: Documents,
     }
 }

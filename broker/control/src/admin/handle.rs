@@ -3,6 +3,7 @@
 mod access;
 mod archives;
 mod cluster;
+mod delayed;
 mod drift;
 mod hooks;
 mod monitoring;

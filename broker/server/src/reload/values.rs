@@ -36,6 +36,18 @@ const NEW_KEYS: [(&str, FeatureLevel); 2] = [
     ),
 ];
 
+/// Whether `value` gives a schema further files, or lets it import another schema.
+fn has_schema_files(value: &Effective) -> bool {
+    let (path, text) = (&value.path, &value.text);
+    let mut quoted = text.split(['"', '\'', '\\']);
+    let is_import =
+        |it: &str| it.strip_suffix(".proto").is_some() && !it.starts_with("google/protobuf/");
+    path.starts_with("schema_registry")
+        && (path.split('.').nth(3) == Some("files")
+            || text.contains(r#""files":["#)
+            || quoted.any(is_import))
+}
+
 /// A validated change.
 struct Validated {
     /// All run-time changes, including the new one.
@@ -113,7 +125,9 @@ impl Reload {
                 it.path.starts_with("dashboard.sso.")
                     || it.path.starts_with("dashboard.users.") && it.text.contains(r#""sso":"#)
             });
+        let has_schema_files = values.iter().any(has_schema_files);
         let new_values = [
+            has_schema_files.then_some(("files", FeatureLevel::SCHEMA_FILES)),
             has_sso.then_some(("dashboard.sso", FeatureLevel::SINGLE_SIGN_ON)),
             has_verify_hostname.then_some(("verify_hostname", FeatureLevel::SQL_VERIFY_HOSTNAME)),
             has_tenant_key.then_some(("tenant", FeatureLevel::TENANT_KEYS)),

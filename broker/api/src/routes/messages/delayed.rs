@@ -2,23 +2,24 @@
 
 use core::fmt;
 use core::str::FromStr;
+use std::sync::Arc;
 
 use axum::Json;
 use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_control::BrokerHandle;
+use broker_control::{BrokerHandle, FeatureLevel};
 use serde::{Deserialize, Serialize};
 use shard_engine::limits::ADMIN_ROWS_MAX;
 use shard_engine::{AdminQuery, AdminReply, DelayedId, DelayedView};
 use utoipa::{IntoParams, ToSchema};
-use wire_message::{Instant, ShardId};
+use wire_message::{Instant, Message, PublisherId, ShardId, TopicFilter};
 
 use super::payloads::Payloads;
 use crate::request::{PageMeta, PageSpec, Parameters, PathParams, Problem, time};
 use crate::routes::context::Context;
 
-/// Pagination parameters.
+/// Pagination parameters and filters.
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -34,6 +35,85 @@ pub(crate) struct DelayedQuery {
     /// Include payloads; not for viewers. A page then ends after 16 megabytes, so paginate with `cursor`
     #[serde(default)]
     payload: bool,
+    /// Only topics that match this filter, without `$delayed/<seconds>/`
+    topic: Option<String>,
+    /// Only messages that this client has published
+    clientid: Option<String>,
+}
+
+/// The messages to cancel. At least one condition is required.
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct CancelDelayedQuery {
+    /// Only topics that match this filter, without `$delayed/<seconds>/`
+    topic: Option<String>,
+    /// Only messages that this client has published
+    clientid: Option<String>,
+}
+
+/// The result of cancelling delayed messages
+#[derive(Serialize, ToSchema)]
+pub(crate) struct CancelledDelayed {
+    /// How many will not be published
+    deleted: usize,
+}
+
+/// The conditions that a message must meet.
+struct Selection {
+    filter: Option<TopicFilter>,
+    publisher: Option<PublisherId>,
+}
+
+impl Selection {
+    async fn new(
+        broker: &BrokerHandle,
+        topic: Option<&str>,
+        clientid: Option<&str>,
+    ) -> Result<Self, Problem> {
+        let filter = topic.map(TopicFilter::try_from).transpose();
+        let filter = filter.map_err(|error| Problem::bad_request(format!("`topic`: {error}")))?;
+        let mut publisher = None;
+        if let Some(clientid) = clientid {
+            let query = AdminQuery::Publishers(Arc::new([Box::from(clientid)].into()));
+            if let Some(AdminReply::Publishers(found)) = broker.query_shard(ShardId(0), query).await
+            {
+                publisher = found.first().copied();
+            }
+            if publisher.is_none() {
+                return Err(Problem::shard_timeout());
+            }
+        }
+        Ok(Self { filter, publisher })
+    }
+
+    const fn is_everything(&self) -> bool {
+        self.filter.is_none() && self.publisher.is_none()
+    }
+
+    fn contains(&self, message: &Message) -> bool {
+        let filter = self.filter.as_ref();
+        filter.is_none_or(|it| it.as_ref().matches(message.topic()))
+            && self.publisher.is_none_or(|it| it == message.publisher())
+    }
+
+    /// Cancels this node's messages, unless the cluster could miss some.
+    async fn cancel(self, broker: &BrokerHandle) -> Result<usize, Problem> {
+        if let Some(cluster) = broker.cluster() {
+            let FeatureLevel(needed) = FeatureLevel::DELAYED_BY_TOPIC;
+            if cluster.features.level < needed {
+                let why = format!("this needs feature level {needed}: upgrade all nodes first");
+                return Err(Problem::bad_request(why));
+            }
+            if cluster.partitions.is_none_or(|it| it.unavailable > 0) {
+                let why = "partitions with delayed messages are unavailable, so repeat the request";
+                return Err(Problem::unavailable(why));
+            }
+        }
+        let select = move |message: &Message| Ok(self.contains(message));
+        let count = broker.sweep_delayed(select, true).await;
+        count.map_err(|_| Problem::shard_timeout())
+    }
 }
 
 /// A delayed message
@@ -142,6 +222,8 @@ pub(crate) async fn list_delayed(
     let paging = PageSpec::<Id>::new(query.cursor.as_deref(), query.page, query.limit)?;
     let mut payloads = Payloads::new(&context, query.payload, paging.skip)?;
     let broker = context.broker;
+    let selection = Selection::new(&broker, query.topic.as_deref(), query.clientid.as_deref());
+    let selection = selection.await?;
     let (mut data, mut skip, mut next) = (Vec::new(), paging.skip, None);
     let node = broker.node().name;
     'shards: for shard in broker.shards().skip(paging.from.shard.index()) {
@@ -157,6 +239,10 @@ pub(crate) async fn list_delayed(
         loop {
             let views = read_batch(&broker, after).await?;
             for view in &views {
+                if !selection.contains(&view.message) {
+                    after.message = view.id;
+                    continue;
+                }
                 if data.len() >= paging.limit || payloads.is_full() {
                     next = Some(after);
                     break 'shards;
@@ -177,8 +263,44 @@ pub(crate) async fn list_delayed(
         }
     }
     let mut meta = paging.meta(next);
-    meta.count = Some(broker.snapshot().await.gauges().delayed);
+    if selection.is_everything() {
+        meta.count = Some(broker.snapshot().await.gauges().delayed);
+    }
     Ok(Json(DelayedPage { data, meta }))
+}
+
+declare!(cancel_matching_delayed: access = Administrator, scope = Connections, cluster = Sweep(Metrics));
+/// Cancel delayed messages by topic filter and publisher
+#[utoipa::path(delete, path = "/mqtt/delayed/messages", tag = "Delayed messages", params(CancelDelayedQuery), responses((status = 200, body = CancelledDelayed)))]
+pub(crate) async fn cancel_matching_delayed(
+    broker: BrokerHandle,
+    Parameters(query): Parameters<CancelDelayedQuery>,
+) -> Result<Json<CancelledDelayed>, Problem> {
+    let selection = Selection::new(&broker, query.topic.as_deref(), query.clientid.as_deref());
+    let selection = selection.await?;
+    if selection.is_everything() {
+        return Err(Problem::bad_request("`topic` or `clientid` is required"));
+    }
+    let deleted = selection.cancel(&broker).await?;
+    Ok(Json(CancelledDelayed { deleted }))
+}
+
+declare!(cancel_delayed_of_topic: access = Administrator, scope = Connections, cluster = Sweep(First));
+/// Cancel the delayed messages of a topic
+#[utoipa::path(delete, path = "/mqtt/delayed/messages/{topic}", tag = "Delayed messages", params(("topic" = String, Path, description = "The topic without `$delayed/<seconds>/`, percent-encoded")), responses((status = 204, description = "Deleted")))]
+pub(crate) async fn cancel_delayed_of_topic(
+    broker: BrokerHandle,
+    PathParams(topic): PathParams,
+) -> Result<StatusCode, Problem> {
+    if topic.contains(['+', '#']) {
+        let why = "`topic`: a filter belongs into the query parameter `topic`";
+        return Err(Problem::bad_request(why));
+    }
+    let selection = Selection::new(&broker, Some(topic.as_str()), None).await?;
+    match selection.cancel(&broker).await? {
+        0 => Err(no_message()),
+        _ => Ok(StatusCode::NO_CONTENT),
+    }
 }
 
 /// Parses a message ID, and checks that it belongs to this node.

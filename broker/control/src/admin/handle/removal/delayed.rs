@@ -6,15 +6,12 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
-use shard_engine::limits::ADMIN_ROWS_MAX;
-use shard_engine::{AdminQuery, AdminReply, DelayedId, DelayedView};
-use wire_message::ClientId;
+use shard_engine::{AdminQuery, AdminReply};
+use wire_message::{ClientId, Message};
 
 use super::Sessions;
 use crate::access::UserStore;
 use crate::admin::handle::BrokerHandle;
-use crate::admin::handle::sessions::shard_timeout;
 
 /// Recognizes the messages of the removed devices.
 struct Owners {
@@ -33,29 +30,12 @@ pub(super) async fn sweep(
     sessions: &Sessions,
     cancels: bool,
 ) -> io::Result<usize> {
-    let (owners, mut count) = (Arc::new(Owners::new(broker, sessions).await?), 0);
-    for shard in broker.shards() {
-        let mut next = Some(DelayedId::default());
-        while let Some(after) = next {
-            let reply = broker.query_shard(shard, AdminQuery::Delayed(after)).await;
-            let Some(AdminReply::Delayed(page)) = reply else {
-                return Err(shard_timeout());
-            };
-            next = page.get(ADMIN_ROWS_MAX - 1).map(|last| last.id);
-            let owners = Arc::clone(&owners);
-            let found = tokio::task::spawn_blocking(move || owners.select(&page)).await??;
-            count += found.len();
-            let cancel = |id: DelayedId| broker.query_shard(shard, AdminQuery::Cancel(id));
-            if cancels
-                && join_all(found.into_iter().map(cancel))
-                    .await
-                    .contains(&None)
-            {
-                return Err(shard_timeout());
-            }
-        }
-    }
-    Ok(count)
+    let owners = Owners::new(broker, sessions).await?;
+    let select = move |message: &Message| {
+        Ok(owners.publishers.contains(&message.publisher().0)
+            || owners.owns(message.topic().as_str())?)
+    };
+    broker.sweep_delayed(select, cancels).await
 }
 
 impl Owners {
@@ -80,18 +60,6 @@ impl Owners {
     }
 
     /// May block on disk I/O.
-    fn select(&self, page: &[DelayedView]) -> io::Result<Vec<DelayedId>> {
-        let mut found = Vec::new();
-        for DelayedView { id, message, .. } in page {
-            if self.publishers.contains(&message.publisher().0)
-                || self.owns(message.topic().as_str())?
-            {
-                found.push(*id);
-            }
-        }
-        Ok(found)
-    }
-
     fn owns(&self, topic: &str) -> io::Result<bool> {
         if self.is_isolated {
             let mounted = topic.strip_prefix("tenants/");
