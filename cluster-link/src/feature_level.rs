@@ -59,6 +59,9 @@ impl FeatureLevel {
     /// All nodes leave an MQTT source to the one that holds its session.
     pub const SOURCE_FAILOVER: Self = Self(4);
 
+    /// Tenants have their own limits, and nodes ask each other for their usage.
+    pub const TENANTS: Self = Self(4);
+
     /// The highest level that this version supports.
     pub const LATEST: Self = Self(4);
 

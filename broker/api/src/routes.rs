@@ -16,3 +16,4 @@ pub(crate) mod monitoring;
 pub(crate) mod mqtt_client;
 pub(crate) mod node;
 pub(crate) mod streams;
+pub(crate) mod tenants;

@@ -18,6 +18,7 @@ mod rules;
 mod running;
 mod schemas;
 mod streams;
+mod tenants;
 mod users;
 mod webhooks;
 
@@ -58,6 +59,7 @@ pub use streams::{
     QueueDeadLettersCommand, QueueSettings, QueuesCommand, StreamCommand, StreamName, StreamRange,
     StreamSettings, StreamsCommand,
 };
+pub use tenants::TenantsCommand;
 pub use users::{PasswordHash, UsersCommand};
 pub use webhooks::{AlarmsCommand, WebhookCommand};
 
@@ -150,6 +152,9 @@ pub enum Command {
     /// List the subscriptions of a running broker
     #[command(subcommand)]
     Subscriptions(SubscriptionsCommand),
+    /// Create, limit and remove isolated tenants, and see their usage
+    #[command(subcommand)]
+    Tenants(TenantsCommand),
     /// Manage the users of a running broker, or hash passwords for a user file
     #[command(subcommand)]
     Users(UsersCommand),

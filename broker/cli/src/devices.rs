@@ -1,7 +1,7 @@
 //! `skein devices`: the enrolled devices of a running broker.
 
 mod enrol;
-mod remove;
+pub(crate) mod remove;
 
 use std::io::{self, Write};
 

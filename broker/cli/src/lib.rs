@@ -45,12 +45,14 @@ mod rules;
 mod schemas;
 mod streams;
 mod subscribe;
+mod tenants;
 mod users;
 mod watch;
 
 pub use bans::bans;
 pub use bridges::bridges;
 pub use cli::ApiArguments;
+pub use cli::TenantsCommand;
 pub use cli::{ActionsCommand, DeadLetterOwner, DeadLettersCommand};
 pub use cli::{AlarmsCommand, WebhookCommand};
 pub use cli::{
@@ -101,5 +103,6 @@ pub use rules::rules;
 pub use schemas::schemas;
 pub use streams::{queues, streams};
 pub use subscribe::subscribe;
+pub use tenants::tenants;
 pub use users::users;
 pub use watch::watch;

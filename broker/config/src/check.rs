@@ -220,13 +220,13 @@ fn tenants(config: &Config, findings: &mut Findings<'_>) {
         findings.add("tenants.isolate", "requires `tenants.attribute`");
     }
     if config.tenants.isolated_by().is_none() {
-        for key in config.tenants.session_quota_keys() {
+        for key in config.tenants.storage_quota_keys() {
             findings.add(&format!("tenants.{key}"), "requires `tenants.isolate`");
         }
     }
     for (name, zone) in &config.zones.0 {
         let isolate = zone.limits.isolate.chosen().map(|_| "isolate");
-        for key in zone.limits.session_quota_keys().chain(isolate) {
+        for key in zone.limits.storage_quota_keys().chain(isolate) {
             let own = format!("zones.{}.limits.{key}", segment(name));
             findings.add(&own, "is valid only in `tenants`");
         }

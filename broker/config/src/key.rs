@@ -45,10 +45,7 @@ const RESTART_REASONS: [(&str, &str); 14] = [
     ("rule_engine.", "The jq workers are set up at startup."),
     ("shutdown.", "The shards are started with this value."),
     ("store.", "The store is opened with this value."),
-    (
-        "tenants.",
-        "Existing sessions are bound to their tenant and its quotas.",
-    ),
+    ("tenants.", "Existing sessions are bound to their tenant."),
 ];
 
 /// Why a change of this key waits for a restart; `None` if it does not.
@@ -186,5 +183,10 @@ fn is_applied_on_reload(path: &str) -> bool {
         "opentelemetry.trace_topics",
         "store.durability",
     ];
-    sections.iter().any(|section| path.starts_with(section)) || keys.contains(&path)
+    let is_tenant_limit = path
+        .strip_prefix("tenants.")
+        .is_some_and(|key| !matches!(key, "attribute" | "isolate"));
+    is_tenant_limit
+        || sections.iter().any(|section| path.starts_with(section))
+        || keys.contains(&path)
 }

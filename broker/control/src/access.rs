@@ -22,6 +22,7 @@ pub use self::dynamic::{
     RulesChange, RulesDifference, RulesError, Secret, UserChange, UserStore,
 };
 pub(crate) use self::dynamic::{ChangeLogId, Cursor, LwwMap, RemoteChanges};
+pub use self::dynamic::{TenantError, TenantRecord, TenantState, TenantStore, TenantUsage};
 pub(crate) use self::hooks::is_unmatched;
 pub use self::hooks::{AccessHooks, Decision, HookOutcome};
 pub use self::providers::{Provider, ProviderStats, Providers, Rates};

@@ -30,7 +30,7 @@ use crate::shards::{LiveAccess, Mailboxes, Node, dispatcher, memory_limit};
 use crate::sync::{locked, write_locked};
 use crate::tasks::discard_log::DiscardLog;
 use crate::tasks::presence::PresenceRecorder;
-use crate::tasks::{group_gaps, publisher, queue_alarms, revoker, sampler, warnings};
+use crate::tasks::{group_gaps, metering, publisher, queue_alarms, revoker, sampler, warnings};
 
 /// The pause between two checks for a disk failure.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -198,6 +198,7 @@ impl Control {
                 http::serve(endpoint, service).await;
             });
         }
+        metering::start(&shared);
         let discard_log = Arc::default();
         Self {
             sampler: sampler::start(&shared, &discard_log),
@@ -322,6 +323,7 @@ impl Control {
         let routes = routes.merge(self.broker().presence_routes());
         let routes = routes.merge(self.broker().removal_route());
         let routes = routes.merge(self.broker().drift_route());
+        let routes = routes.merge(self.broker().tenant_routes());
         let store = self.shared.store.clone();
         let cluster = Cluster::start(start, ports, store, access, initial, routes).await?;
         tokio::spawn(configuration::follow(
@@ -406,6 +408,13 @@ impl Control {
     /// Stores when the connected devices were last seen. Call it before the shards stop.
     pub async fn flush_presence(&self) {
         self.presence.stop().await;
+    }
+
+    /// Stores what tenants have used. Call it once the shards have closed their connections.
+    pub async fn flush_tenant_usage(&self) {
+        if let Some(store) = self.shared.access.dynamic.tenants.clone() {
+            metering::store_totals(store).await;
+        }
     }
 
     /// Whether every shard has answered within a second.

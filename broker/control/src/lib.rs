@@ -36,6 +36,7 @@ pub use access::{
     ProviderStats, Providers, Rates, RuleStore, RuleTexts, RulesChange, RulesDifference,
     RulesError, Secret, Tenants, UserChange, UserStore,
 };
+pub use access::{TenantError, TenantRecord, TenantState, TenantStore, TenantUsage};
 pub use admin::{
     Authenticated, BacklogSource, BrokerHandle, ChangeError, Changed, ConfigAction, ConfigChange,
     Guard, LoadedValues, LogLevels, MetricsSource, NodeFailure, NodeHistory, OutcomesSource,

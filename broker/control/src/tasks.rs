@@ -2,6 +2,7 @@
 
 pub(crate) mod discard_log;
 pub(crate) mod group_gaps;
+pub(crate) mod metering;
 pub(crate) mod presence;
 pub(crate) mod publisher;
 pub(crate) mod queue_alarms;

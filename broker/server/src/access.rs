@@ -120,7 +120,7 @@ pub(crate) fn load(
             dynamic: dynamic.clone(),
             hash_settings: bootstrap::hash_settings(config),
             attributes,
-            tenants: Arc::new(tenants(config)),
+            tenants: Arc::new(tenants(config, dynamic)),
             providers: Arc::new(providers(config)),
             hooks: None,
         },
@@ -165,10 +165,11 @@ fn attributes(config: &Config) -> anyhow::Result<AttributeRules> {
     Ok(rules)
 }
 
-fn tenants(config: &Config) -> Tenants {
+fn tenants(config: &Config, dynamic: &DynamicAccess) -> Tenants {
+    let table = dynamic.tenants.as_ref().map(|it| Arc::clone(it.table()));
     match config.tenants.attribute.as_str() {
         "" => Tenants::default(),
-        attribute => Tenants::new(attribute, config.tenants.settings()),
+        attribute => Tenants::new(attribute, config.tenants.settings(), table),
     }
 }
 

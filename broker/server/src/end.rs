@@ -23,6 +23,9 @@ const HALT_TIME: Duration = Duration::from_secs(1);
 /// Time that [`prepare_shutdown`] gets after a disk failure, when it may wait for writes that never complete.
 const FAILED_PREPARE_TIME: Duration = Duration::from_secs(1);
 
+/// Time for storing the usage of tenants, in case the disk hangs.
+const USAGE_STORE_TIME: Duration = Duration::from_secs(5);
+
 /// Time in which probes and pending API requests are still answered, before the exit after a disk failure.
 const API_DRAIN_TIME: Duration = Duration::from_secs(1);
 
@@ -59,6 +62,8 @@ impl Shutdown<'_> {
             result = &mut stopped => Some(result),
             () = until_clients_gone(stop) => None,
         };
+        // The ended connections are counted by now, and the other nodes still copy the totals.
+        _ = timeout(USAGE_STORE_TIME, control.flush_tenant_usage()).await;
         control.leave_cluster().await;
         match early {
             Some(result) => result,

@@ -141,6 +141,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         Command::Subscriptions(command) => {
             broker_cli::subscriptions(&command, environment(), out, errors)
         }
+        Command::Tenants(command) => broker_cli::tenants(&command, environment(), out, errors),
         Command::Users(command) => broker_cli::users(
             &command,
             random_bytes()?,

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow};
 use broker_access::PolicyDiff;
 use broker_api::{Accounts, Keys};
-use broker_config::{Changes, Config, Effective, FileSnapshot, Loaded, NodeConfig};
+use broker_config::{Changes, Config, Effective, FileSnapshot, Loaded, NodeConfig, TenantsConfig};
 use broker_control::{
     BrokerHandle, ConfigAction, Control, MemoryAllowance, ReloadRequest, WebhookTargets,
 };
@@ -206,10 +206,15 @@ impl Reload {
             ..self.config.node.clone()
         };
         self.engine.zones_with(&config)?;
+        // Mount points and attributes must suit the isolation that the shards have.
+        let tenants = TenantsConfig {
+            attribute: self.config.tenants.attribute.clone(),
+            isolate: self.config.tenants.isolate,
+            ..config.tenants.clone()
+        };
         let config = Config {
             node,
-            // Mount points and attributes must suit the isolation that the shards have.
-            tenants: self.config.tenants.clone(),
+            tenants,
             ..config
         };
         let applied = self.broker.as_ref().map(BrokerHandle::config);
@@ -375,6 +380,7 @@ impl Reload {
         self.api_keys.live.set_access_lists(access_lists);
         self.certificates = certificates;
         (self.config, self.written) = (config, written);
+        access.control.set_tenant_limits(&self.config.tenants);
         self.replace_access(access, control).await;
         if let Some(api_keys) = api_keys {
             self.api_keys.replace(api_keys);

@@ -175,8 +175,8 @@ async fn serve(
         Integration::new(config, cores.shards.len(), environment()).map_err(anyhow::Error::msg)?;
     access.control.hooks = integration.plugins().access_hooks();
     let policy = dynamic.wrap(access.control.with_hooks(Arc::clone(&access.policy) as _));
-    let mut settings =
-        shards_settings(config, cores, transports, (policy, integration.rule_set()))?;
+    let rules = (policy, integration.rule_set());
+    let mut settings = shards_settings(config, cores, transports, rules, &dynamic)?;
     settings.cluster = membership.as_ref().map(|it| it.settings(config));
     damage::replace_store(membership.as_ref(), &mut settings);
     let engine = EngineSettings::new(config, &settings.engine, settings.cores.len());
@@ -271,12 +271,13 @@ async fn start_shards(
         .map_err(|error| start_error(error, config))
 }
 
-/// Opens the built-in database of users, ACL rules and bans. Cluster nodes share one secret.
+/// Opens the built-in database of users, ACL rules, bans and tenants. Cluster nodes share one secret.
 fn open_database(
     config: &Config,
     membership: Option<&Membership>,
 ) -> anyhow::Result<DynamicAccess> {
-    let open = || DynamicAccess::open(config.node.data_dir.as_ref());
+    let folder = Path::new(&config.node.data_dir);
+    let open = || DynamicAccess::open(folder)?.with_tenants(folder, &config.tenants);
     let opened = open().or_else(|error| {
         if membership.is_some() && cluster::set_aside_damaged_database(config)? {
             open()

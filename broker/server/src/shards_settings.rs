@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use broker_config::Config;
 use broker_config::value::{Auto, NodeIo};
-use broker_control::MemoryBudget;
+use broker_control::{DynamicAccess, MemoryBudget};
 use shard_engine::{Access, RuleSet};
 use shard_runtime::{ShardsSettings, StoreSettings, TransportSettings};
 use shard_uring::{DriverSettings, IoBackend};
@@ -24,11 +24,13 @@ pub(crate) fn shards_settings(
     cores: Assignment,
     transports: Vec<TransportSettings>,
     (access, rules): (Arc<dyn Access>, Arc<RuleSet>),
+    dynamic: &DynamicAccess,
 ) -> anyhow::Result<ShardsSettings> {
     let shards = u16::try_from(cores.shards.len()).unwrap_or(u16::MAX);
     let mut engine = config.settings(shards);
     engine.access = access;
     engine.rules = rules;
+    engine.tenants = dynamic.tenants.as_ref().map(|it| Arc::clone(it.table()));
     Ok(ShardsSettings {
         engine: Arc::new(engine),
         listeners: config

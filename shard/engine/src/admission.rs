@@ -6,7 +6,8 @@ mod flapping;
 mod overload;
 mod queue_pool;
 mod tenant;
-mod tenant_quota;
+mod tenant_table;
+mod tenant_usage;
 
 use core::time::Duration;
 
@@ -24,8 +25,8 @@ pub(crate) use self::overload::{RETRY_AFTER, RETRY_S_MIN, RETRY_S_SPREAD};
 pub(crate) use self::queue_pool::PoolMember;
 pub use self::queue_pool::QueuePool;
 pub use self::tenant::{Tenant, TenantPermit, TenantSettings};
-pub use self::tenant_quota::TenantQuota;
-pub(crate) use self::tenant_quota::TenantUsage;
+pub use self::tenant_table::TenantTable;
+pub use self::tenant_usage::{TenantLevel, TenantLevels, TenantTotal, TenantTotals};
 
 /// A shard's own admission state. Connection limits and connect rates are shared by all shards: see [`ConnectionLimiter`].
 #[derive(Debug)]

@@ -32,7 +32,8 @@ pub use access::{
 };
 pub use admission::{
     ConnectionLimiter, DeliveryRates, FlappingSettings, OverloadSettings, QueuePool, Refused,
-    Tenant, TenantPermit, TenantQuota, TenantSettings,
+    Tenant, TenantLevel, TenantLevels, TenantPermit, TenantSettings, TenantTable, TenantTotal,
+    TenantTotals,
 };
 pub use clients::{Placeholders, split_prefix};
 #[cfg(any(test, feature = "fuzzing"))]

@@ -258,8 +258,8 @@ pub const SWEEP_WORK_MAX: usize = 8192;
 /// Concurrent measurements of recovered queues. Full: the next starts when one completes.
 pub const COUNTS_MAX: usize = 16;
 
-/// Tenants whose sessions and queues are counted across shards, since the start. For further ones, each shard may apply the
-/// whole quota by itself.
+/// Isolated tenants that are measured and can have their own limits, since the start. Full: further ones have the default
+/// limits, except on retained and delayed messages, and each shard may apply those on sessions and queues by itself.
 pub const COUNTED_TENANTS_MAX: usize = 100_000;
 
 /// Sessions searched per turn for the longest offline queues. The next turn continues the search.

@@ -80,7 +80,7 @@ struct RingProgress {
 
 impl Persistence {
     pub(crate) fn new(info: &ShardInfo, settings: &Settings) -> Self {
-        let shares = || Box::new(Shares::new(info.seed, settings.tenant_quota.clone()));
+        let shares = || Box::new(Shares::new(info.seed, settings.tenants.clone()));
         let shares = settings.tenant_attribute.is_some().then(shares);
         let pool = settings.queue_pool.clone();
         let pool = pool.map(|it| PoolMember::new(it, info.shard.index()));

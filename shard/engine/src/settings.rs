@@ -13,7 +13,7 @@ use store_model::{Number, WallClock};
 use wire_message::{Placement, Seed, ShardId};
 
 use crate::access::{Access, Open};
-use crate::admission::{OverloadSettings, QueuePool, TenantQuota};
+use crate::admission::{OverloadSettings, QueuePool, TenantTable};
 use crate::rules::RuleSet;
 
 pub use crate::rules::{RewriteAction, RewriteRule};
@@ -70,8 +70,8 @@ pub struct Settings {
     pub acl_sees_mountpoint: bool,
     /// The client attribute that names a tenant, if tenants are isolated: each has its own client IDs and topics.
     pub tenant_attribute: Option<Box<str>>,
-    /// The limits on the sessions and stored queues of each isolated tenant, if there are any. Read only at the start.
-    pub tenant_quota: Option<Arc<TenantQuota>>,
+    /// The limits and the usage of the isolated tenants. Read only at the start.
+    pub tenants: Option<Arc<TenantTable>>,
     /// Overload protection, or `None` to disable it.
     pub overload: Option<OverloadSettings>,
     /// The initial access policy, replaced by [`crate::ControlInput::Access`].
@@ -138,7 +138,7 @@ impl Default for Settings {
             congestion_threshold: Duration::from_mins(1),
             acl_sees_mountpoint: false,
             tenant_attribute: None,
-            tenant_quota: None,
+            tenants: None,
             overload: Some(OverloadSettings::default()),
             access: Arc::new(Open),
             rules: Arc::default(),

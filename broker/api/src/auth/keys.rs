@@ -192,7 +192,7 @@ impl KeyLine {
 }
 
 /// Whether a name is one topic level, ends a prefix of client IDs, and has no placeholder.
-pub(super) fn is_tenant_name(name: &str) -> bool {
+pub(crate) fn is_tenant_name(name: &str) -> bool {
     let is_invalid = |it: char| "/+#:$".contains(it) || it.is_control() || it.is_whitespace();
     (1..=TENANT_BYTES_MAX).contains(&name.len()) && !name.contains(is_invalid)
 }

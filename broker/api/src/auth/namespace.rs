@@ -7,7 +7,7 @@ use axum::http::request::Parts;
 use broker_control::{BrokerHandle, FeatureLevel};
 
 use super::keys::{Caller, KeyError, is_tenant_name};
-use crate::request::Problem;
+use crate::request::{ErrorCode, Problem};
 
 /// Translates between the names in a request and the broker's. Without a tenant, they are the same.
 ///
@@ -30,7 +30,7 @@ impl Namespace {
         })
     }
 
-    /// Refuses an invalid name, and any tenant while the names of tenants are not reserved on all nodes.
+    /// Refuses an invalid name, a removed tenant, and any tenant while the names of tenants are not reserved on all nodes.
     pub(crate) fn check(broker: &BrokerHandle, tenant: &str) -> Result<(), Problem> {
         let needed = FeatureLevel::TENANT_KEYS.0;
         let cluster = broker.cluster();
@@ -40,6 +40,8 @@ impl Namespace {
             "`tenant` requires `tenants.isolate`".to_owned()
         } else if cluster.is_some_and(|it| it.features.level < needed) {
             format!("`tenant` needs feature level {needed}: upgrade all nodes first")
+        } else if broker.tenants().is_some_and(|it| it.is_removed(tenant)) {
+            "`tenant`: it was removed; create it again first".to_owned()
         } else {
             return Ok(());
         };
@@ -48,6 +50,24 @@ impl Namespace {
 
     pub(crate) fn tenant(&self) -> Option<&str> {
         self.tenant.as_deref()
+    }
+
+    /// Counts messages towards the tenant's usage and rates, as if one of its clients had sent them.
+    pub(crate) async fn charge(
+        &self,
+        broker: &BrokerHandle,
+        messages: usize,
+        bytes: usize,
+    ) -> Result<(), Problem> {
+        let Some(tenant) = self.tenant() else {
+            return Ok(());
+        };
+        let tenants = broker.access_chain().await.tenants;
+        if tenants.admit_messages(tenant, messages, bytes) {
+            return Ok(());
+        }
+        let message = "the tenant's `messages_rate` or `bytes_rate` is exceeded; try again later";
+        Err(Problem::new(ErrorCode::TooManyRequests, message))
     }
 
     /// The broker's ID for a client.

@@ -24,7 +24,7 @@ pub(crate) const KEYS: &str = "api.keys";
 /// Maximum length of a description.
 const DESCRIPTION_CHARACTERS_MAX: usize = 256;
 
-fn check_description(field: &str, text: &str) -> Result<(), Problem> {
+pub(super) fn check_description(field: &str, text: &str) -> Result<(), Problem> {
     if text.chars().count() > DESCRIPTION_CHARACTERS_MAX {
         let message = format!("`{field}` has more than {DESCRIPTION_CHARACTERS_MAX} characters");
         return Err(Problem::bad_request(message));

@@ -16,7 +16,7 @@ const GROUPS: [(&str, &str); 7] = [
     ),
     (
         "Access control",
-        "devices users acl bans authenticators keys",
+        "devices users acl bans authenticators keys tenants",
     ),
     (
         "Data integration",

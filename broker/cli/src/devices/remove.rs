@@ -124,7 +124,8 @@ fn count(report: &Value, name: &str) -> u64 {
     report[name].as_u64().unwrap_or_default()
 }
 
-fn print(report: &Value, out: &mut dyn Write) -> io::Result<()> {
+/// Prints the counts of a removal.
+pub(crate) fn print(report: &Value, out: &mut dyn Write) -> io::Result<()> {
     let names = report["names"].as_array().into_iter().flatten();
     let mut names: Vec<_> = names.filter_map(Value::as_str).map(one_line).collect();
     if count(report, "devices") > names.len() as u64 {

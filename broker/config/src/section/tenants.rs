@@ -20,6 +20,13 @@ section! {
         /// Maximum bytes of a tenant's session queues on disk. Beyond that, its messages are dropped as at `store.max_waiting_bytes`.
         /// Requires `isolate`.
         max_waiting_bytes: Limit<ByteCount> = "infinity"; in "1KB..infinity",
+        /// Maximum number of retained messages per tenant, in the whole cluster. A client that publishes to a further topic gets 0x97, Quota
+        /// exceeded. Requires `isolate`.
+        max_retained_messages: Limit<u32> = "infinity"; in "1..infinity",
+        /// Maximum bytes of a tenant's retained messages, in the whole cluster. Requires `isolate`.
+        max_retained_bytes: Limit<ByteCount> = "infinity"; in "1KB..infinity",
+        /// Maximum number of delayed messages per tenant, in the whole cluster. Further ones get 0x97, Quota exceeded. Requires `isolate`.
+        max_delayed_messages: Limit<u32> = "infinity"; in "1..infinity",
         /// Connection rate limit per tenant. Excess attempts get 0x9F, Connection rate exceeded.
         max_conn_rate: Limit<Rate> = "infinity",
         /// Burst size for `max_conn_rate`. `auto`: the amount of one period of that rate, at least 1.

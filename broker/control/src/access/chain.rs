@@ -133,9 +133,17 @@ impl AccessChain {
         }
     }
 
+    /// Applies the default limits of tenants, also to those that have clients.
+    pub fn set_tenant_limits(&self, config: &broker_config::TenantsConfig) {
+        self.tenants.set_settings(config.settings());
+        if let Some(store) = &self.dynamic.tenants {
+            store.set_defaults(config);
+        }
+    }
+
     /// Takes over the state of the chain that this one replaces.
     ///
-    /// That is the tenants with their connections and unchanged limits, the provider counters, and the JWKS keys of unchanged
+    /// That is the tenants with their connections and limits, the provider counters, and the JWKS keys of unchanged
     /// endpoints, which stay usable until the endpoint responds.
     pub fn inherit(&mut self, previous: &Self) {
         self.tenants = Arc::clone(&previous.tenants);

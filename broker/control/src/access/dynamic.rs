@@ -1,4 +1,4 @@
-//! The built-in database: users, bans and ACL rules that change at run time, stored in the data directory.
+//! The built-in database: users, bans, ACL rules and tenants that change at run time, stored in the data directory.
 
 mod bans;
 mod changed_names;
@@ -9,6 +9,7 @@ mod legacy;
 mod lww_map;
 mod revocations;
 mod rules;
+mod tenants;
 mod users;
 
 use core::fmt;
@@ -18,6 +19,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use broker_config::TenantsConfig;
 use ring::pbkdf2;
 use shard_engine::Access;
 use wire_message::{ClientId, Seed};
@@ -30,6 +32,7 @@ pub(crate) use lww_map::{ChangeLogId, Cursor, LwwMap, RemoteChanges};
 pub use bans::{Ban, BanError, BanStore};
 pub use join_gate::JoinGate;
 pub use rules::{OnExisting, RuleStore, RuleTexts, RulesChange, RulesDifference, RulesError};
+pub use tenants::{TenantError, TenantRecord, TenantState, TenantStore, TenantUsage};
 pub use users::{UserChange, UserStore};
 
 /// PBKDF2 iterations for deriving the secret. They slow down brute force against the cluster's seed, which has only 64 bits.
@@ -51,6 +54,8 @@ pub struct DynamicAccess {
     pub bans: Arc<BanStore>,
     /// The ACL rules.
     pub rules: Arc<RuleStore>,
+    /// The tenants, if they are isolated.
+    pub tenants: Option<Arc<TenantStore>>,
     /// See [`Secret`].
     pub secret: Secret,
     /// Closed until a new node has replicated the database from the cluster.
@@ -68,6 +73,7 @@ impl DynamicAccess {
             users: Arc::new(legacy::users(folder)?),
             bans: Arc::new(legacy::bans(folder)?),
             rules: Arc::new(RuleStore::open(&folder.join("rules"))?),
+            tenants: None,
             secret: Secret::open(&folder.join("secret"))?,
             gate: JoinGate::default(),
         };
@@ -75,6 +81,19 @@ impl DynamicAccess {
             map.finish_restore()?;
         }
         Ok(dynamic)
+    }
+
+    /// Also opens the table of tenants in the data directory, if they are isolated.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Self::open`].
+    pub fn with_tenants(mut self, folder: &Path, config: &TenantsConfig) -> io::Result<Self> {
+        if config.isolated_by().is_some() {
+            let store = TenantStore::open(&folder.join("tenants"), config)?;
+            self.tenants = Some(Arc::new(store));
+        }
+        Ok(self)
     }
 
     /// The policy for the shards: it checks the join gate, then the bans, then `rest`.
@@ -88,26 +107,26 @@ impl DynamicAccess {
         [self.bans.changed.take(), self.rules.changed.take()].concat()
     }
 
-    /// The replicated maps. The index identifies a map in the replication protocol, so new ones must be appended.
-    pub(crate) fn maps(&self) -> io::Result<[&LwwMap; 3]> {
-        let Self {
-            users, bans, rules, ..
-        } = self;
-        Ok([users.map()?, bans.map()?, rules.map()?])
+    /// The replicated maps. The index identifies a map in the replication protocol, and two nodes replicate those that both have.
+    pub(crate) fn maps(&self) -> io::Result<Vec<&LwwMap>> {
+        let mut maps = vec![self.users.map()?, self.bans.map()?, self.rules.map()?];
+        maps.extend(self.tenants.as_deref().map(TenantStore::map));
+        Ok(maps)
     }
 
-    /// The number of changes that each of [`Self::maps`] has taken: on a new node, its records. Never waits for the disk.
+    /// The number of changes that the users, bans and rules have taken: on a new node, their records. Never waits for the disk.
     pub(crate) fn record_counts(&self) -> [u64; 3] {
-        let count = |map: &LwwMap| map.positions().borrow().1;
-        self.maps().map_or([0; 3], |maps| maps.map(count))
+        let maps = self.maps().unwrap_or_default();
+        [0, 1, 2].map(|kind| maps.get(kind).map_or(0, |it| it.positions().borrow().1))
     }
 
     /// Merges another node's changes into the map with index `kind`. Returns whether the shards need a new policy.
     pub(crate) fn merge(&self, kind: usize, remote: RemoteChanges) -> io::Result<bool> {
-        match kind {
-            0 => self.users.merge(remote).map(|()| false),
-            1 => self.bans.merge(remote),
-            2 => self.rules.merge(remote),
+        match (kind, &self.tenants) {
+            (0, _) => self.users.merge(remote).map(|()| false),
+            (1, _) => self.bans.merge(remote),
+            (2, _) => self.rules.merge(remote),
+            (3, Some(tenants)) => tenants.merge(remote).map(|()| false),
             _ => Ok(false),
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use shard_engine::{ClientAttributes, Refused, Tenant, TenantPermit, TenantSettings};
+use shard_engine::{ClientAttributes, Refused, Tenant, TenantPermit, TenantSettings, TenantTable};
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
@@ -21,7 +21,8 @@ const RECENT_MAX: usize = 65_536;
 pub struct Tenants {
     /// The client attribute that names the tenant.
     attribute: Option<Box<str>>,
-    settings: TenantSettings,
+    /// The isolated tenants. `table` has the others, and those for which this has no place.
+    isolated: Option<Arc<TenantTable>>,
     table: Mutex<Table>,
     /// The origin of the rate limiters' clock. It starts at the wall time, like the shards' clocks.
     started: std::time::Instant,
@@ -30,6 +31,7 @@ pub struct Tenants {
 
 #[derive(Debug, Default)]
 struct Table {
+    settings: TenantSettings,
     tenants: BTreeMap<Box<str>, Arc<Tenant>>,
     /// The table size after the last eviction.
     retained: usize,
@@ -39,7 +41,7 @@ impl Default for Tenants {
     fn default() -> Self {
         Self {
             attribute: None,
-            settings: TenantSettings::default(),
+            isolated: None,
             table: Mutex::default(),
             started: std::time::Instant::now(),
             started_at: SystemTime::now()
@@ -50,13 +52,29 @@ impl Default for Tenants {
 }
 
 impl Tenants {
-    /// Treats each value of `attribute` as a tenant with these limits.
+    /// Treats each value of `attribute` as a tenant with these limits, unless `isolated` has it.
     #[must_use]
-    pub fn new(attribute: &str, settings: TenantSettings) -> Self {
-        Self {
+    pub fn new(
+        attribute: &str,
+        settings: TenantSettings,
+        isolated: Option<Arc<TenantTable>>,
+    ) -> Self {
+        let tenants = Self {
             attribute: Some(attribute.into()),
-            settings,
+            isolated,
             ..Self::default()
+        };
+        tenants.set_settings(settings);
+        tenants
+    }
+
+    /// Changes the limits of the tenants that are not isolated.
+    pub(super) fn set_settings(&self, settings: TenantSettings) {
+        let mut table = locked(&self.table);
+        if core::mem::replace(&mut table.settings, settings) != settings {
+            for tenant in table.tenants.values() {
+                tenant.set_settings(settings);
+            }
         }
     }
 
@@ -78,6 +96,13 @@ impl Tenants {
         self.admit_at(client, self.started_at + self.started.elapsed())
     }
 
+    /// Counts messages that the API publishes for an isolated tenant. Returns false while they exceed its rates.
+    pub fn admit_messages(&self, name: &str, messages: usize, bytes: usize) -> bool {
+        let tenant = self.isolated.as_ref().and_then(|it| it.find_or_add(name));
+        let now = self.started_at + self.started.elapsed();
+        tenant.is_none_or(|it| it.admit_messages(messages as u64, bytes as u64, now))
+    }
+
     fn admit_at(
         &self,
         client: &ClientAttributes,
@@ -86,14 +111,9 @@ impl Tenants {
         let Some(name) = self.name_of(client) else {
             return Ok(None);
         };
-        let mut table = locked(&self.table);
-        if !table.tenants.contains_key(name) {
-            table.evict_idle(now);
-            let tenant = Arc::new(Tenant::new(self.settings));
-            table.tenants.insert(name.into(), tenant);
-        }
-        // The lock is still held, so the tenant cannot be evicted in between.
-        let tenant = &table.tenants[name];
+        let isolated = self.isolated.as_ref().and_then(|it| it.find_or_add(name));
+        let tenant =
+            isolated.map_or_else(|| locked(&self.table).find_or_add(name, now), Arc::clone);
         let permit = match tenant.admit(now) {
             Ok(permit) => permit,
             Err(Refused::Rate) => return Err(ReasonCode::ConnectionRateExceeded),
@@ -106,6 +126,16 @@ impl Tenants {
 }
 
 impl Table {
+    /// A tenant, which is not evicted while the result lives.
+    fn find_or_add(&mut self, name: &str, now: Instant) -> Arc<Tenant> {
+        if !self.tenants.contains_key(name) {
+            self.evict_idle(now);
+            let tenant = Arc::new(Tenant::new(self.settings));
+            self.tenants.insert(name.into(), tenant);
+        }
+        Arc::clone(&self.tenants[name])
+    }
+
     /// Evicts idle tenants once the table has doubled since the last eviction.
     fn evict_idle(&mut self, now: Instant) {
         if self.tenants.len() >= EVICTION_THRESHOLD.max(2 * self.retained) {
@@ -137,7 +167,7 @@ mod tests {
             connections_max: 2,
             ..TenantSettings::default()
         };
-        Tenants::new("tenant", settings)
+        Tenants::new("tenant", settings, None)
     }
 
     #[test]
@@ -179,7 +209,7 @@ mod tests {
             connect_rate: Some(Rate::per_second(1, 1)),
             ..TenantSettings::default()
         };
-        let tenants = Tenants::new("tenant", settings);
+        let tenants = Tenants::new("tenant", settings, None);
         let connect = |name, ms| {
             let attempted = tenants.admit_at(&of(name), Instant::from_millis(ms));
             attempted.map(|permit| permit.is_some())
@@ -201,7 +231,7 @@ mod tests {
             connect_rate: Some(Rate::per_second(1, 1)),
             ..TenantSettings::default()
         };
-        let tenants = Tenants::new("tenant", settings);
+        let tenants = Tenants::new("tenant", settings, None);
         let connect = |name: &str| tenants.admit_at(&of(name), Instant::from_secs(9));
         assert!(connect("acme").is_ok());
         for number in 0..3 * EVICTION_THRESHOLD {

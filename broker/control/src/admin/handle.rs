@@ -15,6 +15,7 @@ mod rules;
 mod sessions;
 mod stream_changes;
 mod streams;
+mod tenants;
 mod webhooks;
 
 use core::convert::Infallible;

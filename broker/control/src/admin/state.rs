@@ -177,6 +177,9 @@ impl Shared {
         let stats = self.dispatcher.stream_stats(&streams).await;
         all.extend(metrics::of_streams(&streams, &stats, wall_time()));
         all.extend(metrics::of_providers(&*self.access.providers().await));
+        if let Some(tenants) = &self.access.dynamic.tenants {
+            all.extend(metrics::of_tenants(tenants));
+        }
         if let Some(cluster) = self.cluster.get() {
             all.extend(metrics::of_cluster(&cluster.view(), &snapshot.latencies()));
         }

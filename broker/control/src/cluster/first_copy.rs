@@ -27,7 +27,7 @@ pub fn set_aside_damaged_tables(data_dir: &Path, marker: &Path) -> io::Result<bo
     if known_peers::read(&data_dir.join("nodes")).is_empty() {
         return Ok(false);
     }
-    for table in ["users", "bans", "rules"].map(|name| data_dir.join(name)) {
+    for table in ["users", "bans", "rules", "tenants"].map(|name| data_dir.join(name)) {
         if let Some(error) = KvTable::find_damage(&table) {
             warn!(
                 code = "database_damaged",

@@ -1,4 +1,4 @@
-//! Replication of users, bans and ACL rules: each node pulls the changes of all others and serves its own.
+//! Replication of users, bans, ACL rules and tenants: each node pulls the changes of all others and serves its own.
 //!
 //! The same connections carry node removals and invalidations of the ACL cache.
 
@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use cluster_link::NodeId;
 use cluster_link::link::{CacheInvalidation, ChangeLogs, Changes, LwwMessage, Positions, Removed};
+use futures_util::future::select_all;
 use shard_runtime::NodeStream;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -106,7 +107,7 @@ async fn apply_changes(
         return Err(out_of_order());
     };
     let maps = access.dynamic.maps()?;
-    let own = maps.map(LwwMap::log);
+    let own: Vec<_> = maps.iter().map(|it| it.log()).collect();
     let dynamic = access.dynamic.clone();
     let (positions, logs) = blocking(move || {
         let maps = dynamic.maps()?.into_iter();
@@ -117,10 +118,10 @@ async fn apply_changes(
     .await?;
     let positions = Positions {
         positions,
-        own: own.to_vec(),
+        own: own.clone(),
     };
     stream.send(&LwwMessage::Positions(positions)).await?;
-    let (mut closed, mut upgrade) = (pin!(until_closed(nodes, node, maps, own)), pin!(upgrade));
+    let (mut closed, mut upgrade) = (pin!(until_closed(nodes, node, &maps, &own)), pin!(upgrade));
     loop {
         let message = tokio::select! {
             message = stream.receive() => message?,
@@ -158,18 +159,18 @@ async fn serve(
     (node, mut stream): (NodeId, ReplicationStream),
 ) -> io::Result<Infallible> {
     let maps = access.dynamic.maps()?;
-    let logs = maps.map(LwwMap::log);
-    let [mut users, mut bans, mut rules] = maps.map(LwwMap::positions);
+    let logs: Vec<_> = maps.iter().map(|it| it.log()).collect();
+    let mut log_ends: Vec<_> = maps.iter().map(|it| it.positions()).collect();
     let (mut removals, mut removed) = (nodes.removals(), Vec::new());
-    let mut closed = pin!(until_closed(nodes, node, maps, logs));
+    let mut closed = pin!(until_closed(nodes, node, &maps, &logs));
     stream
-        .send(&LwwMessage::ChangeLogs(ChangeLogs { ids: logs.to_vec() }))
+        .send(&LwwMessage::ChangeLogs(ChangeLogs { ids: logs.clone() }))
         .await?;
     let LwwMessage::Positions(Positions { positions, own }) = stream.receive().await? else {
         return Err(out_of_order());
     };
     let mut cursors: Vec<_> = positions.iter().copied().map(Cursor::at).collect();
-    detect_rollback(access, logs, positions).await?;
+    detect_rollback(access, logs.clone(), positions).await?;
     let own: Arc<[ChangeLogId]> = own.into();
     let (mut invalidations, mut last_sent) = (access.invalidations(), 0);
     let (gate, mut is_caught_up) = (&access.dynamic.gate, false);
@@ -184,17 +185,17 @@ async fn serve(
                 .send(&LwwMessage::CacheInvalidation(CacheInvalidation { time }))
                 .await?;
         }
-        for remote in [&mut users, &mut bans, &mut rules] {
-            remote.mark_unchanged();
-        }
+        // Under constant changes every round advances, so it is enough to reach the ends that the logs have now.
+        let ends: Vec<_> = log_ends
+            .iter_mut()
+            .map(|it| it.borrow_and_update().1)
+            .collect();
         let current = removals.borrow_and_update().clone();
         let current: Vec<Removed> = current.into_iter().filter_map(Removal::message).collect();
         for message in current.iter().filter(|message| !removed.contains(*message)) {
             stream.send(&LwwMessage::Removed(*message)).await?;
         }
         removed = current;
-        // Under constant changes every round advances, so it is enough to reach the ends that the logs have now.
-        let ends = access.dynamic.record_counts();
         let has_advanced = send_changes(access, &own, &mut cursors, &mut stream).await?;
         let is_behind = has_advanced && zip(&cursors, ends).any(|(it, end)| it.position() < end);
         if is_complete && !is_behind && !is_caught_up {
@@ -204,11 +205,13 @@ async fn serve(
         if has_advanced {
             continue;
         }
+        let changes: Vec<_> = log_ends
+            .iter_mut()
+            .map(|it| Box::pin(it.changed()))
+            .collect();
         // The senders live as long as the process.
         tokio::select! {
-            _ = users.changed() => {}
-            _ = bans.changed() => {}
-            _ = rules.changed() => {}
+            _ = select_all(changes) => {}
             _ = removals.changed() => {}
             error = &mut closed => return Err(error),
             _ = invalidations.changed() => {}
@@ -260,7 +263,7 @@ async fn blocking<T: Send + 'static>(
 /// Calls [`LwwMap::reset_if_rolled_back`] on each map with the peer's read position.
 async fn detect_rollback(
     access: &LiveAccess,
-    logs: [ChangeLogId; 3],
+    logs: Vec<ChangeLogId>,
     read: Vec<u64>,
 ) -> io::Result<()> {
     let dynamic = access.dynamic.clone();
@@ -276,15 +279,17 @@ async fn detect_rollback(
 async fn until_closed(
     nodes: &Nodes,
     node: NodeId,
-    [users, bans, rules]: [&LwwMap; 3],
-    logs: [ChangeLogId; 3],
+    maps: &[&LwwMap],
+    logs: &[ChangeLogId],
 ) -> io::Error {
+    let mut resets = Vec::new();
+    for (map, log) in zip(maps, logs) {
+        resets.push(Box::pin(map.until_reset(*log)));
+    }
     let reason = tokio::select! {
         () = nodes.until_left() => "this node has left the cluster",
         _ = nodes.own.level.until_refused(node) => "the other node is too old",
-        () = users.until_reset(logs[0]) => "users need a full resynchronization",
-        () = bans.until_reset(logs[1]) => "bans need a full resynchronization",
-        () = rules.until_reset(logs[2]) => "rules need a full resynchronization",
+        _ = select_all(resets) => "a table needs a full resynchronization",
     };
     io::Error::other(reason)
 }

@@ -12,6 +12,7 @@ mod gateways;
 mod protobuf;
 mod store;
 mod streams;
+mod tenants;
 
 use shard_engine::Durations;
 
@@ -25,6 +26,7 @@ use family::Families;
 pub use family::{Distribution, Family, Kind, Sample, SampleValue};
 pub use protobuf::{PROTOBUF_TYPE, protobuf, wants_protobuf};
 pub use streams::of_streams;
+pub(crate) use tenants::of_tenants;
 
 /// The media type of [`text`].
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";

@@ -24,7 +24,8 @@ pub(crate) fn is_equivalent(one: &Config, other: &Config) -> bool {
         && one.authorization == other.authorization
         && one.banned == other.banned
         && one.mqtt.client_attrs_init == other.mqtt.client_attrs_init
-        && one.tenants == other.tenants
+        && one.tenants.attribute == other.tenants.attribute
+        && one.tenants.isolate == other.tenants.isolate
         && one.zones == other.zones
         && listeners(one) == listeners(other)
         && mountpoints(one) == mountpoints(other)

@@ -25,7 +25,10 @@ use crate::transports::transports;
 use crate::{environment, logging, start_check};
 
 /// The keys that the previous release does not know, with the feature level from which a cluster replicates them.
-const NEW_KEYS: [(&str, FeatureLevel); 2] = [
+const NEW_KEYS: [(&str, FeatureLevel); 5] = [
+    ("tenants.max_delayed_messages", FeatureLevel::TENANTS),
+    ("tenants.max_retained_bytes", FeatureLevel::TENANTS),
+    ("tenants.max_retained_messages", FeatureLevel::TENANTS),
     (
         "rule_engine.dead_letter_ttl",
         FeatureLevel::RULE_DEAD_LETTERS,

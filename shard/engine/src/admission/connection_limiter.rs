@@ -139,6 +139,15 @@ impl ConnectionLimiter {
         self.received.reserve(rates, cost, now)
     }
 
+    /// Whether the inbound buckets of messages and bytes each have a token.
+    pub(crate) fn has_tokens(&self, rates: &Rates, now: Instant) -> bool {
+        let buckets = &self.received;
+        rates
+            .messages
+            .is_none_or(|it| buckets.messages.has(1, it, now))
+            && rates.bytes.is_none_or(|it| buckets.bytes.has(1, it, now))
+    }
+
     /// Like [`Self::reserve`], for a delivery.
     pub(crate) fn reserve_delivery(
         &self,
@@ -147,6 +156,16 @@ impl ConnectionLimiter {
         now: Instant,
     ) -> Option<Instant> {
         self.delivered.reserve(rates, cost, now)
+    }
+
+    /// Forgets the tokens that were taken at former rates.
+    pub(crate) fn refill(&self) {
+        self.rate.refill();
+        for buckets in [&self.received, &self.delivered] {
+            buckets.messages.refill();
+            buckets.subscriptions.refill();
+            buckets.bytes.refill();
+        }
     }
 
     /// Releases a connection's slot. A handover between shards keeps the slot.

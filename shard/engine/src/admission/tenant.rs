@@ -1,12 +1,15 @@
 //! Limits that the clients of one tenant or zone share across all shards.
 
-use core::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use core::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::Arc;
 
+use arc_swap::{ArcSwap, Guard};
 use shard_session::Rate;
 use wire_message::Instant;
 
 use super::connection_limiter::{ConnectionLimiter, Cost, DeliveryRates, Rates, Refused};
+use super::tenant_usage::{TenantLevel, TenantLevels, TenantTotal, TenantTotals};
+use crate::metrics::Traffic;
 
 /// Limits of each tenant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +29,41 @@ pub struct TenantSettings {
     /// The limit on the subscriptions of all connected clients. Further ones get 0x97, but a
     /// resumed session keeps its own.
     pub subscriptions_max: u32,
+    /// The limit on sessions, connected or offline. This and the following limits need isolation.
+    pub sessions_max: u64,
+    /// The limit on the bytes of session queues on disk.
+    pub waiting_bytes_max: u64,
+    /// The limit on retained messages.
+    pub retained_messages_max: u64,
+    /// The limit on their bytes.
+    pub retained_bytes_max: u64,
+    /// The limit on delayed messages.
+    pub delayed_messages_max: u64,
+}
+
+impl TenantSettings {
+    /// The limits of a removed tenant, which admit no client and no stored message.
+    #[must_use]
+    pub fn removed() -> Self {
+        Self {
+            connections_max: 0,
+            retained_messages_max: 0,
+            delayed_messages_max: 0,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) const fn is_removed(&self) -> bool {
+        self.connections_max == 0
+    }
+
+    const fn inbound_rates(&self) -> Rates {
+        Rates {
+            messages: self.messages_rate,
+            subscriptions: self.subscribes_rate,
+            bytes: self.bytes_rate,
+        }
+    }
 }
 
 impl Default for TenantSettings {
@@ -39,16 +77,27 @@ impl Default for TenantSettings {
             subscribes_rate: None,
             delivery_rates: DeliveryRates::default(),
             subscriptions_max: u32::MAX,
+            sessions_max: u64::MAX,
+            waiting_bytes_max: u64::MAX,
+            retained_messages_max: u64::MAX,
+            retained_bytes_max: u64::MAX,
+            delayed_messages_max: u64::MAX,
         }
     }
 }
 
-/// A tenant's usage counters, shared by all shards without locks.
+/// A tenant's limits and usage counters, shared by all shards without locks.
 #[derive(Debug, Default)]
 pub struct Tenant {
-    settings: TenantSettings,
+    settings: ArcSwap<TenantSettings>,
     limiter: Arc<ConnectionLimiter>,
     subscriptions: Arc<AtomicU32>,
+    /// By [`TenantLevel`], except for those that the two fields above count.
+    levels: [AtomicU64; 7],
+    /// By [`TenantTotal`]: what is not stored yet.
+    totals: [AtomicU64; 7],
+    /// Its delayed messages on other nodes at the last exchange, plus those that are on their way to a shard.
+    delayed_elsewhere: AtomicU64,
 }
 
 /// A client's connection slot in its tenant, released on drop.
@@ -59,6 +108,8 @@ pub struct TenantPermit {
     has_slot: AtomicBool,
     /// This client's subscription count.
     subscriptions: AtomicU32,
+    /// The messages and bytes of its connection that the tenant's totals include: those received, then those sent.
+    counted: [(AtomicU32, AtomicU64); 2],
     /// A further permit whose limits also apply to the client.
     chained: Option<Arc<Self>>,
 }
@@ -68,7 +119,7 @@ impl Tenant {
     #[must_use]
     pub fn new(settings: TenantSettings) -> Self {
         Self {
-            settings,
+            settings: ArcSwap::from_pointee(settings),
             ..Self::default()
         }
     }
@@ -77,10 +128,109 @@ impl Tenant {
     #[must_use]
     pub fn with_settings(&self, settings: TenantSettings) -> Self {
         Self {
-            settings,
             limiter: Arc::clone(&self.limiter),
             subscriptions: Arc::clone(&self.subscriptions),
+            ..Self::new(settings)
         }
+    }
+
+    /// Changes its limits, and returns whether they differ. What exceeds them stays.
+    ///
+    /// A connected client without rate limits gets one at the next [`crate::AdminQuery::MeterTenants`].
+    pub fn set_settings(&self, settings: TenantSettings) -> bool {
+        let is_changed = **self.settings() != settings;
+        if is_changed {
+            self.settings.store(Arc::new(settings));
+            self.limiter.refill();
+        }
+        is_changed
+    }
+
+    pub(crate) fn settings(&self) -> Guard<Arc<TenantSettings>> {
+        self.settings.load()
+    }
+
+    /// What it has on this node.
+    #[must_use]
+    pub fn levels(&self) -> TenantLevels {
+        let mut levels = self.levels.each_ref().map(|it| it.load(Ordering::Relaxed));
+        let subscriptions = self.subscriptions.load(Ordering::Relaxed);
+        levels[TenantLevel::Connections as usize] = self.connections().into();
+        levels[TenantLevel::Subscriptions as usize] = subscriptions.into();
+        levels
+    }
+
+    /// One of the levels that [`Self::add`] changes.
+    pub(crate) fn level(&self, level: TenantLevel) -> u64 {
+        self.levels[level as usize].load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn add(&self, level: TenantLevel, change: i64) {
+        // Atomic addition wraps, so this also handles a decrease.
+        self.levels[level as usize].fetch_add(change.cast_unsigned(), Ordering::Relaxed);
+    }
+
+    /// What it has used on this node, less what was passed to [`Self::mark_stored`].
+    #[must_use]
+    pub fn unstored(&self) -> TenantTotals {
+        self.totals.each_ref().map(|it| it.load(Ordering::Relaxed))
+    }
+
+    /// Subtracts a result of [`Self::unstored`].
+    pub fn mark_stored(&self, stored: TenantTotals) {
+        for (total, stored) in self.totals.iter().zip(stored) {
+            total.fetch_sub(stored, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn count(&self, total: TenantTotal, count: u64) {
+        if count > 0 {
+            self.totals[total as usize].fetch_add(count, Ordering::Relaxed);
+        }
+    }
+
+    /// Counts messages that have no client, and charges them to its rates on credit. Returns false while a rate is used up.
+    pub fn admit_messages(&self, messages: u64, bytes: u64, now: Instant) -> bool {
+        let rates = self.settings().inbound_rates();
+        if !self.limiter.has_tokens(&rates, now) {
+            self.count(TenantTotal::MessagesRefused, messages);
+            return false;
+        }
+        let cost = Cost {
+            messages,
+            subscriptions: 0,
+            bytes,
+        };
+        self.limiter.reserve(&rates, cost, now);
+        self.count(TenantTotal::MessagesReceived, messages);
+        self.count(TenantTotal::BytesReceived, bytes);
+        true
+    }
+
+    /// Whether its delayed messages are limited.
+    #[must_use]
+    pub fn limits_delayed(&self) -> bool {
+        self.settings().delayed_messages_max < u64::MAX
+    }
+
+    /// Sets how many of its delayed messages the other nodes hold.
+    pub fn set_delayed_elsewhere(&self, count: u64) {
+        self.delayed_elsewhere.store(count, Ordering::Relaxed);
+    }
+
+    /// Reserves room for a delayed message, which any shard of the cluster may store. Returns false at the limit.
+    pub(crate) fn reserve_delayed(&self) -> bool {
+        let (order, held) = (Ordering::Relaxed, self.level(TenantLevel::DelayedMessages));
+        let max = self.settings().delayed_messages_max;
+        let one_more = |count: u64| (held + count < max).then(|| count + 1);
+        let reserved = self.delayed_elsewhere.fetch_update(order, order, one_more);
+        reserved.is_ok()
+    }
+
+    /// Ends a reservation, because its message is stored on this node or has failed.
+    pub(crate) fn release_delayed(&self) {
+        let (order, reserved) = (Ordering::Relaxed, &self.delayed_elsewhere);
+        _ = reserved.fetch_update(order, order, |count| count.checked_sub(1));
     }
 
     /// The current number of connections.
@@ -102,10 +252,12 @@ impl Tenant {
     /// [`Refused::Connections`] at the connection limit, and [`Refused::Rate`] above the connect
     /// rate.
     pub fn admit(self: &Arc<Self>, now: Instant) -> Result<TenantPermit, Refused> {
-        let settings = &self.settings;
+        let settings = self.settings();
         let admitted = self
             .limiter
             .admit(settings.connections_max, settings.connect_rate, now);
+        let is_final = admitted == Err(Refused::Rate);
+        self.count(TenantTotal::ConnectionsRefused, is_final.into());
         admitted.map(|()| self.permit(true))
     }
 
@@ -120,6 +272,7 @@ impl Tenant {
             tenant: Arc::clone(self),
             has_slot: AtomicBool::new(has_slot),
             subscriptions: AtomicU32::new(0),
+            counted: Default::default(),
             chained: None,
         }
     }
@@ -132,11 +285,31 @@ impl TenantPermit {
         self.has_slot.load(Ordering::Relaxed)
     }
 
+    /// The client's tenant, or its zone if it has none.
+    pub(crate) fn tenant(&self) -> &Tenant {
+        self.chained.as_deref().map_or(&*self.tenant, Self::tenant)
+    }
+
+    /// Adds to the tenant's totals what the client's connection has received and sent since the last call.
+    #[inline(never)]
+    pub(crate) fn count_traffic(&self, received: Traffic, sent: Traffic) {
+        use TenantTotal::{BytesReceived, BytesSent, MessagesReceived, MessagesSent};
+        let (tenant, order) = (self.tenant(), Ordering::Relaxed);
+        let directions = [
+            (received, MessagesReceived, BytesReceived),
+            (sent, MessagesSent, BytesSent),
+        ];
+        for (counted, (traffic, messages, bytes)) in self.counted.iter().zip(directions) {
+            let before = counted.0.swap(traffic.messages, order);
+            tenant.count(messages, traffic.messages.wrapping_sub(before).into());
+            let before = counted.1.swap(traffic.bytes, order);
+            tenant.count(bytes, traffic.bytes.saturating_sub(before));
+        }
+    }
+
     /// Acquires a free slot, or that of the connection which the client replaces, if that belongs to the same tenant.
     pub(crate) fn take_slot(&self, replaced: Option<&Self>, now: Instant) -> Result<(), Refused> {
-        let Tenant {
-            settings, limiter, ..
-        } = &*self.tenant;
+        let (settings, limiter) = (self.tenant.settings(), &self.tenant.limiter);
         let mut chain = core::iter::successors(replaced, |it| it.chained.as_deref());
         let replaced = chain.find(|it| Arc::ptr_eq(&it.tenant, &self.tenant) && it.has_slot());
         let connections_max = replaced.map_or(settings.connections_max, |_| u32::MAX);
@@ -162,7 +335,7 @@ impl TenantPermit {
 
     /// Whether any inbound rate limit applies.
     pub(crate) fn is_limited(&self) -> bool {
-        let settings = &self.tenant.settings;
+        let settings = self.tenant.settings();
         let rates = [
             settings.messages_rate,
             settings.bytes_rate,
@@ -173,22 +346,15 @@ impl TenantPermit {
 
     /// Whether any delivery rate limit applies.
     pub(crate) fn limits_deliveries(&self) -> bool {
-        let is_limited = self.tenant.settings.delivery_rates.is_limited();
+        let is_limited = self.tenant.settings().delivery_rates.is_limited();
         is_limited || self.chained.as_deref().is_some_and(Self::limits_deliveries)
     }
 
     /// Reserves tokens for an inbound packet. Returns when it may proceed, or `None` for
     /// immediately.
     pub(crate) fn reserve(&self, cost: Cost, now: Instant) -> Option<Instant> {
-        let Tenant {
-            settings, limiter, ..
-        } = &*self.tenant;
-        let rates = Rates {
-            messages: settings.messages_rate,
-            subscriptions: settings.subscribes_rate,
-            bytes: settings.bytes_rate,
-        };
-        let own = limiter.reserve(&rates, cost, now);
+        let (settings, limiter) = (self.tenant.settings(), &self.tenant.limiter);
+        let own = limiter.reserve(&settings.inbound_rates(), cost, now);
         let chained = self.chained.as_ref();
         let chained = chained.and_then(|permit| permit.reserve(cost, now));
         own.max(chained)
@@ -196,9 +362,7 @@ impl TenantPermit {
 
     /// Like [`Self::reserve`], for a delivery.
     pub(crate) fn reserve_delivery(&self, cost: Cost, now: Instant) -> Option<Instant> {
-        let Tenant {
-            settings, limiter, ..
-        } = &*self.tenant;
+        let (settings, limiter) = (self.tenant.settings(), &self.tenant.limiter);
         let own = limiter.reserve_delivery(&settings.delivery_rates.into(), cost, now);
         let chained = self.chained.as_ref();
         let chained = chained.and_then(|permit| permit.reserve_delivery(cost, now));
@@ -220,7 +384,7 @@ impl TenantPermit {
     }
 
     fn add_own_subscription(&self) -> bool {
-        let (order, limit) = (Ordering::Relaxed, self.tenant.settings.subscriptions_max);
+        let (order, limit) = (Ordering::Relaxed, self.tenant.settings().subscriptions_max);
         let one_more = |count: u32| (count < limit).then(|| count + 1);
         let all = &self.tenant.subscriptions;
         let is_added = all.fetch_update(order, order, one_more).is_ok();
@@ -313,6 +477,17 @@ mod tests {
         assert!(!other.add_subscription());
         drop(other);
         assert_eq!(tenant.subscriptions.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn messages_without_a_client_are_refused_until_their_debt_is_paid() {
+        let tenant = Tenant::new(TenantSettings {
+            messages_rate: Some(Rate::per_second(1, 1)),
+            ..TenantSettings::default()
+        });
+        let admit = |seconds| tenant.admit_messages(3, 10, Instant::from_secs(seconds));
+        assert_eq!([10, 10, 12, 13].map(admit), [true, false, false, true]);
+        assert_eq!(tenant.unstored(), [6, 0, 20, 0, 0, 0, 6]);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use wire_message::Instant;
 
-use super::Clients;
+use super::{Clients, Connection, Session};
 use crate::key::{ConnectionKey, SessionKey};
 
 impl Clients {
@@ -113,8 +113,11 @@ impl Clients {
         self.counters.client_connected += 1;
     }
 
-    pub(crate) const fn count_disconnected(&mut self) {
+    pub(crate) fn count_disconnected(&mut self, key: SessionKey, connection: &Connection) {
         self.live -= 1;
         self.counters.client_disconnected += 1;
+        if let Some(permit) = self.sessions.get(key).and_then(Session::permit) {
+            permit.count_traffic(connection.received, connection.sent);
+        }
     }
 }

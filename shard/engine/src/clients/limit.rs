@@ -24,6 +24,10 @@ pub(crate) const SUBSCRIPTIONS_TOTAL: &str =
 pub(crate) const SUBSCRIPTIONS_WILDCARD: &str = "`mqtt.max_wildcard_subscriptions`";
 pub(crate) const TENANT_CONNECTIONS: &str = "`tenants.max_connections`";
 pub(crate) const TENANT_CONNECT_RATE: &str = "`tenants.max_conn_rate`";
+pub(crate) const TENANT_DELAYED: &str = "`tenants.max_delayed_messages`";
+pub(crate) const TENANT_REMOVED: &str = "the removal of its tenant";
+pub(crate) const TENANT_RETAINED: &str =
+    "`tenants.max_retained_messages` or `tenants.max_retained_bytes`";
 pub(crate) const TENANT_SESSIONS: &str = "`tenants.max_sessions`";
 pub(crate) const TOPIC: &str = "`mqtt.max_topic_levels` or `mqtt.max_topic_length`";
 

@@ -10,8 +10,9 @@ use wire_mqtt::ReasonCode;
 
 use super::{Clients, Session, limit};
 use crate::access::Granted;
-use crate::admission::Refused;
+use crate::admission::{Refused, TenantPermit, TenantTotal};
 use crate::key::SessionKey;
+use crate::limits::ADMIN_WORK_MAX;
 use crate::settings::Settings;
 
 /// The tenant of an authenticated client.
@@ -91,11 +92,27 @@ impl Clients {
         client: &ClientId,
         granted: &Granted,
     ) -> Result<(), (ReasonCode, &'static str)> {
+        let permit = granted.full.as_ref().and_then(|it| it.tenant.as_deref());
+        let tenant = permit.map(TenantPermit::tenant);
+        if tenant.is_some_and(|it| it.settings().is_removed()) {
+            return Err((ReasonCode::Banned, limit::TENANT_REMOVED));
+        }
+        let admitted = self.take_place(client, permit);
+        if let Some(tenant) = tenant {
+            tenant.count(TenantTotal::ConnectionsRefused, admitted.is_err().into());
+        }
+        admitted
+    }
+
+    fn take_place(
+        &self,
+        client: &ClientId,
+        permit: Option<&TenantPermit>,
+    ) -> Result<(), (ReasonCode, &'static str)> {
         let existing = || self.sessions.get(self.find(client.as_str())?);
         if !self.store.quota().admits_session(client) && existing().is_none() {
             return Err((ReasonCode::QuotaExceeded, limit::TENANT_SESSIONS));
         }
-        let permit = granted.full.as_ref().and_then(|it| it.tenant.as_ref());
         let Some(permit) = permit.filter(|it| !it.has_slot()) else {
             return Ok(());
         };
@@ -109,6 +126,34 @@ impl Clients {
                 (ReasonCode::QuotaExceeded, limit::TENANT_CONNECTIONS)
             }
         })
+    }
+
+    /// Counts a refusal for the tenant of a session's client.
+    pub(crate) fn count_refusal(&self, key: SessionKey, refusal: TenantTotal) {
+        if let Some(permit) = self.sessions.get(key).and_then(Session::permit) {
+            permit.tenant().count(refusal, 1);
+        }
+    }
+
+    /// Adds the traffic of open connections to their tenants' totals, and enables the rate limits that are new.
+    ///
+    /// It visits a bounded number of sessions, beginning at index `from`, and returns the index at which to continue.
+    pub(crate) fn meter_tenants(&mut self, from: u32) -> Option<u32> {
+        let mut next = self.sessions.key_from(from);
+        for _ in 0..ADMIN_WORK_MAX / 4 {
+            let key = next?;
+            if let Some(session) = self.sessions.get(key)
+                && let Some(permit) = session.grant().and_then(|it| it.tenant.as_ref())
+                && let Some(connection) = session.connection
+                && let Some(connection) = self.connections.get_mut(connection)
+            {
+                permit.count_traffic(connection.received, connection.sent);
+                connection.limit_shared(permit);
+                connection.plain &= !connection.is_delivery_limited();
+            }
+            next = self.sessions.key_from(key.index() + 1);
+        }
+        next.map(SessionKey::index)
     }
 
     /// The sessions with this tenant-local client ID, across all tenants.

@@ -9,6 +9,7 @@ mod persistent;
 mod register;
 mod retained;
 mod retained_barrier;
+mod retained_index;
 mod retained_replay;
 mod unsubscribe;
 
@@ -37,6 +38,7 @@ pub(crate) use self::interest::InterestHandler;
 pub(crate) use self::persistent::RecordHandler;
 pub(crate) use self::retained::{Excess, RetainedStore, hold_retained};
 pub(crate) use self::retained_barrier::RetainedBarrier;
+pub(crate) use self::retained_index::RetainedIndex;
 pub(crate) use self::retained_replay::ReplayHandler;
 
 /// SUBSCRIBEs that await answers. One for each connection at the most.

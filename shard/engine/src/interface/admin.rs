@@ -105,6 +105,9 @@ pub enum AdminQuery {
     Import(u16, Box<[u8]>),
     /// List a client's in-flight or queued messages. Answered with [`AdminReply::Messages`].
     Messages(MessagesOf),
+    /// Count the traffic of open connections for their tenants and apply new rate limits, from this session index on. Answered
+    /// with [`AdminReply::Metered`].
+    MeterTenants(u32),
     /// Messages to publish in the broker's name. Answered with [`AdminReply::Published`].
     Publish(Vec<PublishRequest>),
     /// A read from the store. Answered with [`AdminReply::Stored`] when it completes.
@@ -186,6 +189,8 @@ pub enum AdminReply {
     /// A page of at most [`crate::limits::ADMIN_ROWS_MAX`] messages, or `None` if the client is not on this
     /// shard.
     Messages(Option<MessagesPage>),
+    /// The session index at which to continue, or `None` at the end.
+    Metered(Option<u32>),
     /// The number of leading messages accepted. The rest did not fit in the queue of internal
     /// publishes.
     Published(usize),

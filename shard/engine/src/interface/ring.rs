@@ -254,6 +254,8 @@ pub enum NotRetained {
     Memory,
     /// A recovered will is older than the topic's value.
     Superseded,
+    /// A limit of the topic's tenant is reached.
+    TenantFull,
     /// The payload exceeds the size limit.
     TooLarge,
 }

@@ -139,15 +139,23 @@ impl Quota {
     pub(crate) fn count_session(&mut self, client: &ClientId, change: i64) {
         self.sessions = self.sessions.wrapping_add_signed(change);
         if let Some(shares) = &mut self.shares {
-            let tenant = shares.tenant_of(client);
-            shares.add(tenant, change, 0);
+            shares.count_session(client, change);
         }
     }
 
     /// Whether the client's tenant may have another session.
     pub(crate) fn admits_session(&self, client: &ClientId) -> bool {
         let shares = self.shares.as_ref();
-        shares.is_none_or(|it| it.admits_session(it.tenant_of(client)))
+        shares.is_none_or(|it| it.admits_session(client))
+    }
+
+    /// Counts a message that was dropped for `reason`.
+    pub(crate) fn count_dropped(&self, tenant: TenantId, reason: Discard) {
+        if let Some(shares) = &self.shares
+            && reason == Discard::TenantQuota
+        {
+            shares.count_dropped(tenant);
+        }
     }
 
     /// The bytes above the shard's limit or the tenant's that the longest queues will not repay.
@@ -261,7 +269,7 @@ impl Account<'_> {
         let Self { quota, tenant } = self;
         quota.change(before, after);
         if let Some(shares) = &mut quota.shares {
-            shares.add(tenant, 0, after.cast_signed() - before.cast_signed());
+            shares.add_bytes(tenant, after.cast_signed() - before.cast_signed());
         }
         if quota.borrowed > 0 && after < before {
             let above = quota.above();

@@ -92,7 +92,8 @@ async fn publish_all(
     namespace: &Namespace,
     requests: Vec<PublishRequest>,
 ) -> Result<Vec<Published>, Problem> {
-    let count = requests.len();
+    let (count, bytes) = (requests.len(), requests.iter().map(size).sum());
+    namespace.charge(broker, count, bytes).await?;
     let mut published = Vec::with_capacity(count);
     let mut requests = mounted(namespace, requests)?.into_iter().peekable();
     while requests.peek().is_some() {
@@ -152,6 +153,11 @@ async fn publish_all(
         }
     }
     Ok(published)
+}
+
+/// The bytes that a tenant is charged for a message.
+pub(crate) fn size(request: &PublishRequest) -> usize {
+    request.topic.as_str().len() + request.properties.len() + request.payload.len()
 }
 
 /// The messages with the broker's topics.

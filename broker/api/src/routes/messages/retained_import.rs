@@ -101,6 +101,7 @@ async fn store(
                 Err(NotRetained::Fetching) => return Err(busy()),
                 Err(NotRetained::Full) => fail("the limit on retained messages is reached"),
                 Err(NotRetained::Memory) => fail("memory is near `node.max_memory`"),
+                Err(NotRetained::TenantFull) => fail("a limit of its tenant is reached"),
                 Err(NotRetained::TooLarge) => fail("it exceeds `retainer.max_payload_size`"),
             }
         }

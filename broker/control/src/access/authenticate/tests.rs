@@ -174,7 +174,7 @@ fn authenticated_and_anonymous_clients_get_attributes() {
             ..PolicySettings::default()
         })),
         attributes: Arc::new(attributes),
-        tenants: Arc::new(Tenants::new("tenant", limits)),
+        tenants: Arc::new(Tenants::new("tenant", limits, None)),
         ..access()
     };
     let (replies, mut receiver) = mpsc::channel(8);

@@ -145,6 +145,7 @@ const fn limit_reason(action: &DeniedAction, reason: ReasonCode) -> &'static str
         (DeniedAction::Connect, ReasonCode::ConnectionRateExceeded) => {
             "the connection rate limit of its tenant or zone is exceeded (`tenants.max_conn_rate`, `zones.NAME.limits.max_conn_rate`)"
         }
+        (DeniedAction::Connect, ReasonCode::Banned) => "its tenant was removed",
         (DeniedAction::Connect, _) => {
             "a limit of its tenant or zone is reached (`tenants.max_connections`, `tenants.max_sessions`, `zones.NAME.limits.max_connections`)"
         }

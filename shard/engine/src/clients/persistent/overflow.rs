@@ -116,6 +116,7 @@ impl Clients {
         {
             self.counters.delivery_dropped += 1;
             self.counters.delivery_dropped_waiting_full += 1;
+            self.store.quota().count_dropped(queue.tenant, reason);
             self.counters
                 .discard(reason, is_acknowledged.into(), session.client.as_str());
             self.note(key, Cause::WaitingFull, Some(message.topic().as_str()));

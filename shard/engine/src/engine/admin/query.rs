@@ -138,10 +138,9 @@ impl Engine {
             AdminQuery::Delayed(after) => AdminReply::Delayed(handler.list_delayed(after)),
             AdminQuery::Drops => self.clients.recent_drops(self.info.clock),
             AdminQuery::Gaps(known) => AdminReply::Gaps(self.report_gaps(known)),
-            AdminQuery::Refusals(client) => AdminReply::Refusals(
-                self.clients
-                    .recent_refusals(client.as_deref(), self.info.clock),
-            ),
+            AdminQuery::Refusals(it) => {
+                AdminReply::Refusals(self.clients.recent_refusals(it.as_deref(), self.info.clock))
+            }
             AdminQuery::End(client) => AdminReply::Done(self.end_client(&client, now, out)),
             AdminQuery::Disconnect(it) => AdminReply::Done(self.disconnect_client(&it, now, out)),
             AdminQuery::Revoke(users, from) => self.revoke_users(users, from, now, out),
@@ -161,6 +160,7 @@ impl Engine {
                 return self.import_chunk(request_id, (partition, &chunk), now, out);
             }
             AdminQuery::Messages(request) => AdminReply::Messages(handler.list_messages(&request)),
+            AdminQuery::MeterTenants(from) => AdminReply::Metered(self.clients.meter_tenants(from)),
             AdminQuery::Publish(all) => return self.publish_requests(request_id, &all, now, out),
             AdminQuery::ReadStore(read) => return self.start_admin_read(request_id, read),
             AdminQuery::Retained(query) => AdminReply::Retained(handler.list_retained(query, now)),

@@ -24,7 +24,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_link::{NodeId, Peer, PeerSet};
-use shard_topics::Retained;
 use store_model::{LwwTimestamp, UnixMillis, WallClock};
 use wire_message::{Instant, Message, Seed, TopicRef};
 
@@ -33,6 +32,7 @@ use self::anti_entropy::AntiEntropy;
 use self::read_through::ReadThrough;
 use super::members::Members;
 use super::rpc::RpcSender;
+use crate::engine::subscribe::RetainedIndex;
 use crate::interface::{Address, Outputs};
 use crate::limits::{PINNED_REMOVALS_MAX, REMOVALS_MAX};
 use crate::metrics::Counters;
@@ -106,7 +106,7 @@ pub(crate) struct Replicator<'a> {
     pub(super) away: PeerSet,
     pub(super) sender: RpcSender<'a>,
     /// The messages that subscribers get.
-    pub(super) retained: &'a mut Retained,
+    pub(super) retained: &'a mut RetainedIndex,
     pub(super) settings: &'a RetainedSettings,
     pub(super) journal: &'a mut Journal,
     pub(super) counters: &'a mut Counters,

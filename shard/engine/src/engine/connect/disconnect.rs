@@ -198,7 +198,7 @@ impl Engine {
             }
             return;
         };
-        self.clients.count_disconnected();
+        self.clients.count_disconnected(session_key, &connection);
         if self.clients.streams.is_ticking {
             self.stop_readers(session_key);
         }

@@ -4,6 +4,7 @@ use wire_message::{Instant, MessageRef, Qos, TopicRef};
 use wire_mqtt::{AckKind, PacketId, Publish, ReasonCode};
 
 use super::rules::Ack;
+use crate::admission::TenantTotal;
 use crate::clients::{Authorization, Wait, limit};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
@@ -147,6 +148,8 @@ impl Engine {
         if let Some((session, _)) = self.clients.session_of(key) {
             let topic = publish.topic.map(TopicRef::as_str);
             self.clients.note_limit(session, limit, topic);
+            self.clients
+                .count_refusal(session, TenantTotal::MessagesRefused);
         }
         let reason = ReasonCode::QuotaExceeded;
         if publish.qos == Qos::AtMostOnce || self.is_v5(key) {

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use store_model::{DelayedKey, UnixMillis};
 use wire_message::{Expiry, Instant, Message, MessageRef, TopicRef};
 
+use crate::admission::{Tenant, TenantLevel, TenantTable};
 use crate::clients::{Clients, TimerId};
 use crate::limits::{DELAY_S_MAX, TIMERS_PER_TURN_MAX};
 use crate::persistence::Watermarks;
-use crate::rules::Origin;
 use crate::rules::topic_limits::split_delayed;
+use crate::rules::{Origin, tenant_of};
 use crate::settings::ShardInfo;
 
 /// The start of the topic of a delayed message.
@@ -22,6 +23,8 @@ pub(super) const DELAY_PREFIX: &str = "$delayed/";
 pub(crate) enum DelayError {
     /// The limit on delayed messages is reached.
     Full,
+    /// The limit of the topic's tenant is reached.
+    TenantFull,
     /// The delay exceeds [`DELAY_S_MAX`].
     TooLong,
     /// The topic is not `$delayed/<seconds>/<topic>`.
@@ -35,6 +38,7 @@ impl DelayError {
     pub(super) const fn reason(self) -> &'static str {
         match self {
             Self::Full => "`delayed.max_delayed_messages` is reached",
+            Self::TenantFull => "`tenants.max_delayed_messages` is reached",
             Self::TooLong => "the delay is too long",
             Self::Topic => "the topic can't be delayed",
             Self::Unavailable => "the partition of the delayed message is unavailable",
@@ -73,9 +77,32 @@ pub(crate) struct Delayed {
     blocked: BTreeMap<Arc<str>, VecDeque<Position>>,
     /// When the timer fires next, if it is set.
     armed: Option<Instant>,
+    /// Present if tenants are isolated. Each message counts for the tenant of its topic.
+    tenants: Option<Arc<TenantTable>>,
 }
 
 impl Delayed {
+    pub(crate) fn new(tenants: Option<Arc<TenantTable>>) -> Self {
+        Self {
+            tenants,
+            ..Self::default()
+        }
+    }
+
+    /// The tenant that a message counts for.
+    pub(super) fn tenant(&self, message: &Message) -> Option<&Arc<Tenant>> {
+        let tenants = self.tenants.as_ref()?;
+        tenants.find_or_add(tenant_of(message.topic().as_str())?)
+    }
+
+    fn remove(&mut self, position: Position) -> Option<DelayedMessage> {
+        let entry = self.messages.remove(&position)?;
+        if let Some(tenant) = self.tenant(&entry.message) {
+            tenant.add(TenantLevel::DelayedMessages, -1);
+        }
+        Some(entry)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.messages.len()
     }
@@ -84,14 +111,22 @@ impl Delayed {
         let position = *self
             .last
             .insert((due.max(self.unblocked_from.0), self.next));
+        if let Some(tenant) = self.tenant(&entry.message) {
+            tenant.add(TenantLevel::DelayedMessages, 1);
+            tenant.release_delayed();
+        }
         self.messages.insert(position, entry);
         self.next += 1;
     }
 
     /// Forgets the messages whose records another node has taken over.
     pub(crate) fn unload(&mut self, is_lost: impl Fn(DelayedKey) -> bool) {
-        self.messages
-            .retain(|_, it| !it.record.is_some_and(&is_lost));
+        let all = self.messages.iter();
+        let lost = all.filter(|(_, it)| it.record.is_some_and(&is_lost));
+        let lost: Vec<_> = lost.map(|(position, _)| *position).collect();
+        for position in lost {
+            self.remove(position);
+        }
     }
 
     /// Messages that are due at `from` or later, in their order.
@@ -110,7 +145,7 @@ impl Delayed {
 
     /// Removes a message without publishing it. Returns its store key, if any.
     pub(crate) fn take(&mut self, position: Position) -> Option<DelayedKey> {
-        self.messages.remove(&position)?.record
+        self.remove(position)?.record
     }
 
     /// The first message that is not blocked.
@@ -169,7 +204,7 @@ impl Delayed {
     pub(super) fn take_due(&mut self, pass: &mut Pass) -> Option<(Position, DelayedMessage)> {
         while pass.budget > 0 {
             let position = self.peek(pass)?;
-            if let Some(entry) = self.messages.remove(&position) {
+            if let Some(entry) = self.remove(position) {
                 return Some((position, entry));
             }
             // It was cancelled while it was blocked.
@@ -180,6 +215,9 @@ impl Delayed {
 
     /// Returns a message that could not be published.
     pub(super) fn put_back(&mut self, position: Position, entry: DelayedMessage) {
+        if let Some(tenant) = self.tenant(&entry.message) {
+            tenant.add(TenantLevel::DelayedMessages, 1);
+        }
         self.messages.insert(position, entry);
     }
 

@@ -48,6 +48,10 @@ impl Engine {
                 let limit = limit::DELAYED_MESSAGES;
                 return Some(self.refuse_over_limit(key, publish, limit, now, out));
             }
+            Err(DelayError::TenantFull) => {
+                let limit = limit::TENANT_DELAYED;
+                return Some(self.refuse_over_limit(key, publish, limit, now, out));
+            }
             Err(error @ (DelayError::TooLong | DelayError::Topic)) => {
                 let (clients, reason) = (&mut self.clients, ReasonCode::TopicNameInvalid);
                 if error == DelayError::TooLong {
@@ -201,6 +205,7 @@ impl Engine {
     ) -> Step {
         let limit = match why {
             NotRetained::Memory => limit::MEMORY,
+            NotRetained::TenantFull => limit::TENANT_RETAINED,
             NotRetained::TooLarge => limit::RETAINED_PAYLOAD,
             NotRetained::Full | NotRetained::Superseded => limit::RETAINED_TOTAL,
             NotRetained::Fetching => return self.retain_later(key, now + OWNER_RETRY),

@@ -112,12 +112,19 @@ impl Engine {
         out: &mut Outputs,
     ) -> Result<Watermarks, DelayError> {
         let (due, message) = self.delayed_handler().parse(message, now)?;
-        let before = self.delayed.last();
-        let waits = if self.cluster.is_replicated() {
-            self.delay_in_cluster(session, (due, message), now, out)?
+        let (before, tenant) = (self.delayed.last(), self.delayed.tenant(&message).cloned());
+        if tenant.as_ref().is_some_and(|it| !it.reserve_delayed()) {
+            return Err(DelayError::TenantFull);
+        }
+        let stored = if self.cluster.is_replicated() {
+            self.delay_in_cluster(session, (due, message), now, out)
         } else {
-            self.delayed_handler().store(due, message)?
+            self.delayed_handler().store(due, message)
         };
+        if let (Err(_), Some(tenant)) = (&stored, tenant) {
+            tenant.release_delayed();
+        }
+        let waits = stored?;
         if let Some(origin) = origin {
             self.delayed.set_origin(before, origin);
         }

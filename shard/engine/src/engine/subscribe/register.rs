@@ -7,7 +7,7 @@ use wire_mqtt::{Packet, ReasonCode, ReasonCodes, ReasonProperties, Suback};
 
 use super::{Item, Progress, Reply, counts_as_wildcard, target};
 use crate::access::AclRequest;
-use crate::admission::TenantPermit;
+use crate::admission::{TenantPermit, TenantTotal};
 use crate::clients::{Clients, Wait, is_session_state, limit};
 use crate::engine::Engine;
 use crate::engine::events::{is_system, text_as_indexed};
@@ -43,6 +43,7 @@ impl Engine {
             own.unwrap_or(limit::SUBSCRIPTIONS_TOTAL)
         };
         clients.note_limit(session, limit, Some(text));
+        clients.count_refusal(session, TenantTotal::SubscriptionsRefused);
         let filter = clients.acl_topic(session, text).into();
         let act = DeniedAction::Request(AclRequest::Subscribe { filter, qos });
         let why = (DenyReason::Limit, ReasonCode::QuotaExceeded);

@@ -3,13 +3,14 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use shard_topics::{Retained, RetainedLimits};
+use shard_topics::RetainedLimits;
 use store_model::Operation;
 use wire_message::{
     Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, ShardId, TopicFilter,
     TopicName,
 };
 
+use super::retained_index::RetainedIndex;
 use super::retained_replay::ReplayStep;
 use crate::clients::{Session, TimerId};
 use crate::engine::Engine;
@@ -23,7 +24,7 @@ use crate::limits::{
     PUMP_MESSAGES_MAX, RETAINED_CHUNK_MAX, RETAINED_SKIPS_PER_TURN_MAX, TIMERS_PER_TURN_MAX,
 };
 use crate::metrics::Counters;
-use crate::settings::RetainedSettings;
+use crate::settings::{RetainedSettings, Settings};
 
 /// Why a message is not retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +38,7 @@ pub(crate) enum Excess {
 /// The retained messages of the topics that this shard owns.
 #[derive(Debug)]
 pub(crate) struct RetainedStore {
-    pub(in crate::engine) messages: Retained,
+    pub(in crate::engine) messages: RetainedIndex,
     /// When the next sweep is due. A timer that fires earlier is stale.
     sweep_at: Instant,
     system: SystemRetained,
@@ -52,9 +53,9 @@ const fn limits(settings: &RetainedSettings) -> RetainedLimits {
 }
 
 impl RetainedStore {
-    pub(crate) fn new(settings: &RetainedSettings) -> Self {
+    pub(crate) fn new(settings: &Settings) -> Self {
         Self {
-            messages: Retained::new(limits(settings)),
+            messages: RetainedIndex::new(limits(&settings.retained), settings.tenants.clone()),
             sweep_at: Instant::ZERO,
             system: SystemRetained::default(),
             search_budget: SearchBudget::default(),
@@ -113,7 +114,7 @@ impl Excess {
 
 /// Inserts a retained message into the in-memory index, without storing or replicating it.
 pub(crate) fn hold_retained(
-    retained: &mut Retained,
+    retained: &mut RetainedIndex,
     settings: &RetainedSettings,
     message: &Arc<Message>,
 ) -> Result<(), Excess> {
@@ -121,7 +122,7 @@ pub(crate) fn hold_retained(
         return Err(Excess::TooLarge);
     }
     let held = retained.set(Arc::clone(message));
-    held.map(drop).map_err(|_| Excess::Full)
+    held.map_err(|_| Excess::Full)
 }
 
 /// The few retained messages below `$SYS/`. They describe this process, so they are not stored,
@@ -195,44 +196,40 @@ impl Engine {
             self.clients.counters.memory_refused += 1;
             return Err(NotRetained::Memory);
         }
-        let message = self.with_default_expiry(message, now);
-        match hold_retained(
-            &mut self.retained.messages,
-            &self.clients.settings.retained,
-            &message,
-        ) {
-            Ok(()) => {
-                self.clients.counters.messages_retained += 1;
-                self.write_retained(&message, now);
-                Ok(())
-            }
-            Err(excess) => {
-                excess.count(&mut self.clients.counters);
-                if retaining != Retaining::Client {
-                    // The previous retained message is outdated by this one.
-                    self.delete_retained(&message.topic().to_owned(), now);
+        let expiring = self.with_default_expiry(message, now);
+        let message = expiring.as_ref().unwrap_or(message);
+        let retained = &mut self.retained.messages;
+        let (excess, why) = if retained.fits_tenant(message) {
+            match hold_retained(retained, &self.clients.settings.retained, message) {
+                Ok(()) => {
+                    self.clients.counters.messages_retained += 1;
+                    self.write_retained(message, now);
+                    return Ok(());
                 }
-                Err(match excess {
-                    Excess::Full => NotRetained::Full,
-                    Excess::TooLarge => NotRetained::TooLarge,
-                })
+                Err(Excess::Full) => (Excess::Full, NotRetained::Full),
+                Err(Excess::TooLarge) => (Excess::TooLarge, NotRetained::TooLarge),
             }
+        } else {
+            (Excess::Full, NotRetained::TenantFull)
+        };
+        excess.count(&mut self.clients.counters);
+        if retaining != Retaining::Client {
+            // The previous retained message is outdated by this one.
+            self.delete_retained(&message.topic().to_owned(), now);
         }
+        Err(why)
     }
 
-    /// Applies the default retained expiry to a message that has none.
-    fn with_default_expiry(&self, message: &Arc<Message>, now: Instant) -> Arc<Message> {
-        match self.clients.settings.retained.expiry_default_s {
-            Some(life_s) if message.expiry() == Expiry::NEVER => {
-                let expiry = Expiry::after(Some(life_s), now);
-                let limited = MessageRef {
-                    expiry,
-                    ..(**message).as_ref()
-                };
-                Arc::new(limited.to_message())
-            }
-            _ => Arc::clone(message),
-        }
+    /// A copy with the default retained expiry, if there is one and the message has none.
+    fn with_default_expiry(&self, message: &Message, now: Instant) -> Option<Arc<Message>> {
+        let life_s = self.clients.settings.retained.expiry_default_s?;
+        (message.expiry() == Expiry::NEVER).then(|| {
+            let limited = MessageRef {
+                expiry: Expiry::after(Some(life_s), now),
+                ..message.as_ref()
+            };
+            Arc::new(limited.to_message())
+        })
     }
 
     /// Stores or replicates a retained message. An empty payload deletes it.

@@ -51,14 +51,14 @@ pub(crate) struct DeviceRemoval {
     ban_unknown: bool,
 }
 
-/// Options for removing devices
+/// Options of a removal
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct RemovalOptions {
     /// Only report what would be removed
     #[serde(default)]
-    dry_run: bool,
+    pub(crate) dry_run: bool,
 }
 
 /// What was removed, or would be
@@ -97,6 +97,12 @@ impl DeviceRemoval {
             *name = namespace.client_id(name);
         }
         Ok(self)
+    }
+}
+
+impl RemovedDevices {
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.devices + self.sessions + self.delayed_messages == 0 && self.retained_messages == 0
     }
 }
 
@@ -157,6 +163,33 @@ pub(crate) async fn remove_devices(
         *id = namespace.own_id(id).unwrap_or_default().to_owned();
     }
     Ok((remover.tag(&request), Json(remover.report)))
+}
+
+/// Removes an isolated tenant's sessions, messages, devices and users. It bans nothing: the caller keeps the clients out.
+pub(crate) async fn remove_all_of_tenant(
+    context: &Context,
+    tenant: &str,
+    is_dry_run: bool,
+) -> Result<RemovedDevices, Problem> {
+    let request = DeviceRemoval {
+        ids: None,
+        prefix: None,
+        tenant: Some(tenant.to_owned()),
+        retained: None,
+        ban_unknown: false,
+    };
+    let selection = Selection::new(&context.broker, &request).await?;
+    let retained = Retained::new(None, &selection)?;
+    let mut remover = Remover::new(context.clone(), &request, is_dry_run);
+    remover.bans = false;
+    let result = remover.remove(selection, &retained).await;
+    cluster::report(remover.removal.failed_nodes());
+    result?;
+    if !is_dry_run && !remover.removal.is_complete() {
+        let message = "the tenant's clients are refused, but its removal is incomplete, because a node failed or a partition was unavailable or moving; repeat it";
+        return Err(Problem::unavailable(message));
+    }
+    Ok(remover.report)
 }
 
 /// Discards the will of a device, as far as its node can be reached.
@@ -231,6 +264,7 @@ struct Remover {
     context: Context,
     removal: Removal,
     is_dry_run: bool,
+    bans: bool,
     bans_unknown: bool,
     /// The hash of each selected name.
     selected: BTreeSet<u64>,
@@ -245,6 +279,7 @@ impl Remover {
             removal: Removal::new(&context.broker),
             context,
             is_dry_run,
+            bans: true,
             bans_unknown: request.ban_unknown,
             selected: BTreeSet::new(),
             confirmed: None,
@@ -296,6 +331,8 @@ impl Remover {
             if is_by_id {
                 self.remove_sessions(&Sessions::Ids(names.clone()), &users)
                     .await?;
+            } else {
+                self.remove_last_seen(&names).await?;
             }
             if let Retained::PerDevice(template) = retained {
                 let filters = names.iter().map(|id| {
@@ -359,9 +396,10 @@ impl Remover {
         let steps = async {
             let counts = self.removal.count(sessions).await?;
             if !self.is_dry_run {
-                self.removal
-                    .ban(sessions, users, &self.context.caller.name)
-                    .await?;
+                if self.bans {
+                    let author = &self.context.caller.name;
+                    self.removal.ban(sessions, users, author).await?;
+                }
                 self.removal.end(sessions).await?;
             }
             io::Result::<SessionCounts>::Ok(counts)
@@ -372,6 +410,17 @@ impl Remover {
         self.report.queued_messages += counts.messages;
         self.report.delayed_messages += counts.delayed;
         Ok(())
+    }
+
+    /// Removes the last-seen records of those of a tenant's users that are devices. They outlast the sessions.
+    async fn remove_last_seen(&mut self, users: &[Box<str>]) -> Result<(), Problem> {
+        let mut devices = users.to_vec();
+        devices.retain(|name| ClientId::within_tenant(name).is_some());
+        if self.is_dry_run || devices.is_empty() {
+            return Ok(());
+        }
+        let ended = self.removal.end(&Sessions::Ids(devices)).await;
+        ended.map_err(|error| failed(&error))
     }
 
     async fn remove_retained(&mut self, filters: &[TopicFilter]) -> Result<(), Problem> {

@@ -79,9 +79,12 @@ impl RetainHandler<'_> {
         let waits = match stored {
             Ok(waits) => waits,
             // There is no publisher to reject, so current subscribers still get the message.
-            Err(NotRetained::Full | NotRetained::Memory | NotRetained::TooLarge) => {
-                Watermarks::NONE
-            }
+            Err(
+                NotRetained::Full
+                | NotRetained::Memory
+                | NotRetained::TenantFull
+                | NotRetained::TooLarge,
+            ) => Watermarks::NONE,
             Err(NotRetained::Fetching) => {
                 self.clients
                     .schedule(now + FETCH_RETRY, TimerId::InternalRetry(key));

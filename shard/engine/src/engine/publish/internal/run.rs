@@ -153,7 +153,7 @@ impl Engine {
                 return;
             }
             // It cannot be refused any more, so it is published early.
-            Err(DelayError::Full) => {
+            Err(DelayError::Full | DelayError::TenantFull) => {
                 if let Ok((_, target)) = self.delayed_handler().parse(&message.as_ref(), now)
                     && let Some(item) = self.internal.items.get_mut(key)
                 {
