@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, FromRequestParts, MatchedPath, Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use broker_control::{Authenticated, BrokerHandle, FromNode};
@@ -229,9 +229,13 @@ pub(crate) async fn authenticate_request(
         Ok(caller) => caller,
         Err(problem) => {
             let mut response = problem.into_response();
-            if bearer(request.headers()).is_some() {
-                // A challenge would open the browser's dialog over the login page.
-                response.headers_mut().remove(header::WWW_AUTHENTICATE);
+            // The dashboard sends a token. A challenge would open the browser's dialog over its login page.
+            if response.status() == StatusCode::UNAUTHORIZED && bearer(request.headers()).is_none()
+            {
+                let challenge = HeaderValue::from_static("Basic realm=\"skein\"");
+                response
+                    .headers_mut()
+                    .insert(header::WWW_AUTHENTICATE, challenge);
             }
             return response;
         }

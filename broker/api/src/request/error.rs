@@ -150,13 +150,6 @@ impl IntoResponse for Problem {
             let seconds = header::HeaderValue::from_static("10");
             response.headers_mut().insert(header::RETRY_AFTER, seconds);
         }
-        // A failed login gets no challenge, which would open the browser's dialog over the login page.
-        if code == ErrorCode::BadApiKeyOrSecret {
-            let challenge = header::HeaderValue::from_static("Basic realm=\"skein\"");
-            response
-                .headers_mut()
-                .insert(header::WWW_AUTHENTICATE, challenge);
-        }
         response
     }
 }

@@ -40,8 +40,9 @@ const LOG: &[Row] = &[
 #[rustfmt::skip]
 const DASHBOARD: &[Row] = &[
     ("token_expired_time unsuccessful_login_max_attempts unsuccessful_login_lock_duration", Try),
-    ("default_username default_password bootstrap_users_file sso",
+    ("default_username default_password bootstrap_users_file",
         Drop("Skein has no default user: it prints a link for creating the first administrator")),
+    ("sso", Drop("set up OpenID Connect in `dashboard.sso`, with roles from a claim")),
     ("cors", Drop("list the origins in `api.allowed_origins`")),
     ("default_mfa", Off("Skein has no multi-factor authentication")),
     ("i18n_lang listeners sample_interval swagger_support", MISSING),

@@ -119,6 +119,7 @@ impl AlarmCode {
         matches!(
             self,
             Self::Action
+                | Self::ConfigDiffers
                 | Self::ConfigNotApplied
                 | Self::Connector
                 | Self::Exhook
