@@ -6,8 +6,11 @@ import { createSocket } from "node:dgram";
 import { once, type EventEmitter } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
-import { tmpdir } from "node:os";
+import { homedir, tmpdir } from "node:os";
 import { join } from "node:path";
+
+/** Where `scripts/setup` puts servers. */
+export const TOOLS = process.env.TOOLS ?? join(process.env.XDG_CACHE_HOME ?? join(homedir(), ".cache"), "skein/tools");
 
 /** Below the range that the kernel gives to outgoing connections. The Rust and Python tests use the same range. */
 const FIRST_PORT = 15000;

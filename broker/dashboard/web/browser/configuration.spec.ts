@@ -1,6 +1,6 @@
 import { expect } from "@playwright/test";
 import { readFileSync, writeFileSync } from "node:fs";
-import { button, open, test } from "./fixtures";
+import { answer, button, open, test } from "./fixtures";
 
 test("changes show in their section, in the export and in the history, without secrets", async ({ page, broker }) => {
   for (const levels of [7, 9, null, 11]) await broker.api("PUT", "/configs", { "mqtt.max_topic_levels": levels });
@@ -49,4 +49,18 @@ test("returning to one value of the file names the other settings that are reset
   await open(page, broker, "/settings");
   await button(page, "Use the file's value").click();
   await expect(page.getByRole("dialog")).toContainText("nodelay = false");
+});
+
+test("a file is applied after a preview of its differences", async ({ page, broker }) => {
+  await broker.api("PUT", "/configs", { "mqtt.max_topic_levels": 7 });
+  await open(page, broker, "/settings");
+  await button(page, "Apply a file").click();
+  const file = { name: "fleet.conf", mimeType: "text/plain", buffer: Buffer.from("mqtt.max_inflight = 5") };
+  await page.locator("input[type=file]").setInputFiles(file);
+  await page.getByLabel("Undo the run-time changes").check();
+  await button(page, "Preview").click();
+  await answer(page, "Apply", /mqtt.max_inflight: \d+ → 5.*mqtt.max_topic_levels: 7 →/);
+  await expect(page.getByRole("dialog")).toContainText("configuration accepted");
+  const [latest] = await broker.api("GET", "/config/history");
+  expect(latest.keys).toEqual(["mqtt.max_inflight", "mqtt.max_topic_levels"]);
 });

@@ -12,6 +12,9 @@ export type Json = Record<string, unknown>;
 
 const BASE = `${BASE_PATH}/api/v5`;
 
+/** The paths that need no token. */
+const LOGIN_PATHS = ["/login", "/setup", "/sso", "/sso/login", "/sso/callback"];
+
 export class ApiError extends Error {
   constructor(
     readonly status: number,
@@ -76,13 +79,16 @@ export const onOpenAccess = (ask: typeof confirmOpenAccess) => void (confirmOpen
 async function checkedFetch(request: Request): Promise<Response> {
   const token = session.get()?.token;
   const loggedOut = () => new ApiError(401, t("The login had expired. Try again."));
-  const isLogin = request.url.endsWith(`${BASE}/login`) || request.url.endsWith(`${BASE}/setup`);
-  if (expired.get() && !isLogin) throw loggedOut();
-  if (token && !isLogin) request.headers.set("Authorization", `Bearer ${token}`);
+  const isLogin = LOGIN_PATHS.some((path) => request.url.endsWith(BASE + path));
+  if (!isLogin && !request.headers.has("Authorization")) {
+    // Without a token, the broker's challenge would open the browser's own login dialog.
+    if (!token || expired.get()) throw loggedOut();
+    request.headers.set("Authorization", `Bearer ${token}`);
+  }
   // An upload never needs confirmation, and is not kept for a second attempt.
   const repeated = (request.headers.get("Content-Type") ?? "json").includes("json") ? request.clone() : undefined;
-  // With credentials, a 401 would open the browser's own login dialog.
-  const response = await fetch(request, { credentials: "omit" }).catch(() => {
+  // A proxy in front of the broker may need its cookie.
+  const response = await fetch(request, { credentials: "same-origin" }).catch(() => {
     throw new ApiError(0, t("The broker is not reachable."));
   });
   noteFailedNodes(request, response);

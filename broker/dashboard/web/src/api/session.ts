@@ -40,5 +40,8 @@ export function expireSession() {
   expired.set(true);
 }
 
+/** Whether the identity provider, and not the broker, has the password and the role of this user. */
+export const isSsoUser = (username: string) => username.startsWith("sso:");
+
 /** Whether the user may change anything. A viewer is shown no control that would be refused. */
 export const canWrite = () => session.get()?.role === "administrator";

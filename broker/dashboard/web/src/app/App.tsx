@@ -7,15 +7,17 @@ import { session } from "../api/session";
 import { BASE_PATH } from "../base";
 import { Login } from "./Login";
 import { Shell } from "./Shell";
+import { CALLBACK_PATH } from "./SingleSignOn";
 
 function Entrance() {
   const user = session.useValue();
-  const isSetup = useLocation().pathname === "/setup";
+  const { pathname } = useLocation();
+  const isSetup = pathname === "/setup";
   // The next user must not see what this one has loaded.
   useEffect(() => {
     if (!user) queries.removeQueries({ type: "inactive" });
   }, [user]);
-  return user && !isSetup ? <Shell user={user} /> : <Login isSetup={isSetup} />;
+  return user && !isSetup && pathname !== CALLBACK_PATH ? <Shell user={user} /> : <Login isSetup={isSetup} />;
 }
 
 export function App() {

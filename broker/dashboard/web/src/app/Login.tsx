@@ -9,6 +9,7 @@ import { Form } from "../forms/Form";
 import { language, switchLanguage, t } from "../locale/translate";
 import { Banner, CodeBlock } from "../ui/layout";
 import { mayDiscard } from "../ui/unsaved";
+import { SingleSignOn } from "./SingleSignOn";
 
 /** The login form, or with `isSetup` the page of the one-time link. */
 export function Login({ isSetup }: { isSetup: boolean }) {
@@ -82,6 +83,7 @@ export function Login({ isSetup }: { isSetup: boolean }) {
           submit={submit}
           verb={isSetup ? t("Create and log in") : t("Log in")}
         />
+        {!isSetup && <SingleSignOn />}
         {owner && (
           <Button variant="default" onClick={() => mayDiscard() && setSession(null)}>
             {t("Log out")}

@@ -3,7 +3,7 @@ import { CircleUser, Menu, Moon, Sun, X } from "lucide-react";
 import { Component, Suspense, useState, type ReactNode } from "react";
 import { Link, NavLink, Route, Routes, useLocation } from "react-router";
 import { api } from "../api/client";
-import { expired, setSession, type Session } from "../api/session";
+import { expired, isSsoUser, setSession, type Session } from "../api/session";
 import { LOGO } from "../base";
 import { language, switchLanguage, t } from "../locale/translate";
 import { changePassword } from "../pages/manage/password";
@@ -43,9 +43,11 @@ function Account({ user }: { user: Session }) {
     openDialog(
       user.username,
       <>
-        <Button variant="default" onClick={() => changePassword(user.username)}>
-          {t("Change password")}
-        </Button>
+        {!isSsoUser(user.username) && (
+          <Button variant="default" onClick={() => changePassword(user.username)}>
+            {t("Change password")}
+          </Button>
+        )}
         <Button onClick={logOut}>{t("Log out")}</Button>
       </>,
       320,

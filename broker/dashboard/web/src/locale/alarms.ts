@@ -98,6 +98,7 @@ const texts = (args: Alarm["args"]): Record<Exclude<Schemas["AlarmCode"], "other
   config_not_applied: [t("Configuration not applied"), args.reason],
   stream_conflict: [t("Declaration not in force"), t("An immutable field differs from the stored one.")],
   stream_deletion_pending: [t("Deletion pending"), t("A configuration change deletes messages within 24 hours.")],
+  config_differs: [t("Access settings differ"), args.reason],
   config_not_shared: [t("Configuration not shared"), t("This node has settings that the cluster does not have.")],
   connects_failing: [t("Clients cannot connect"), failureRate(args)],
   publishes_denied: [t("Publishes denied"), failureRate(args)],

@@ -1,7 +1,7 @@
 import { KeyRound } from "lucide-react";
 import { readForUpdate, send, staleError, url } from "../../api/client";
 import { useDocument } from "../../api/queries";
-import { session } from "../../api/session";
+import { isSsoUser, session } from "../../api/session";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { keyword, keywords } from "../../locale/keywords";
@@ -67,12 +67,16 @@ export function Administrators() {
               {row.username !== session.get()?.username && (
                 <Delete name={row.username} run={() => send("DELETE", url`/users/${row.username}`)} />
               )}
-              <IconCommand
-                label={t("Change password")}
-                icon={<KeyRound />}
-                onClick={() => changePassword(row.username)}
-              />
-              <Edit onClick={() => perform(() => edit(row))} />
+              {!isSsoUser(row.username) && (
+                <>
+                  <IconCommand
+                    label={t("Change password")}
+                    icon={<KeyRound />}
+                    onClick={() => changePassword(row.username)}
+                  />
+                  <Edit onClick={() => perform(() => edit(row))} />
+                </>
+              )}
             </>
           )}
         />

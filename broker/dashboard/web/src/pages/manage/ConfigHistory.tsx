@@ -13,7 +13,7 @@ import { differences } from "./differences";
 /** The keys that a rollback leaves as they are. */
 const ACCOUNTS = /^(api\.key_file|api\.keys|dashboard\.users)(\.|$)/;
 
-/** The start of a preview's message, which would mislead above the button that applies the rollback. */
+/** The start of a preview's message, which would mislead above the button that applies the change. */
 const DRY_RUN_PREFIX = /^dry run[^:]*:/;
 
 /** Longer values are collapsed. */
@@ -32,7 +32,11 @@ function Value({ value }: { value: unknown }) {
 }
 
 /** A key has no values if it is an account, or if only a secret has changed. */
-function Changes({ revision: { keys, changes = [] } }: { revision: Schemas["ConfigRevision"] }) {
+export function Changes({
+  revision: { keys, changes = [] },
+}: {
+  revision: Pick<Schemas["ConfigRevision"], "keys" | "changes">;
+}) {
   const hasValues = (name: string) =>
     changes.some(({ key }) => `${key}.`.startsWith(`${name}.`) || key.startsWith(`${name}[`));
   return (
@@ -46,6 +50,12 @@ function Changes({ revision: { keys, changes = [] } }: { revision: Schemas["Conf
     </>
   );
 }
+
+export const Preview = ({ message = "" }: { message?: string }) => (
+  <div className="banner muted" style={{ whiteSpace: "pre-line" }}>
+    {message.replace(DRY_RUN_PREFIX, t("Expected result:"))}
+  </div>
+);
 
 export function ConfigHistory() {
   const [node] = useParam("node");
@@ -64,7 +74,7 @@ export function ConfigHistory() {
       <>
         {t("Return these settings to version {version}?", { version })}
         <Mono>{[...keys].filter((key) => !ACCOUNTS.test(key)).join(", ")}</Mono>
-        <div className="banner muted">{preview?.message.replace(DRY_RUN_PREFIX, t("Expected result:"))}</div>
+        <Preview message={preview?.message} />
         <Banner tone="warn">
           {t(
             "Administrators and API keys are not rolled back. A stream, queue or action that is removed loses its messages.",

@@ -17,6 +17,7 @@ import { PAGE_SIZE, usePaging } from "../../ui/paging";
 import { Empty, Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
 import { approveChange } from "../access/impact";
+import { applyFile } from "./applyFile";
 import { declarations, listFields, plainDescription } from "./keys";
 import { SectionIndex, sectionOf, sectionTitle } from "./sections";
 
@@ -293,6 +294,7 @@ export function Settings() {
       actions={
         <>
           <Command label={t("Export")} icon={<Download />} onClick={() => perform(exportConfig)} />
+          <Command label={t("Apply a file")} onClick={() => applyFile(showReport)} />
           <Command
             label={t("Reload the file")}
             onClick={() => perform(async () => showReport((await api.PUT("/config/reload")).data))}
