@@ -33,7 +33,6 @@ CORE = (
     "test_backup.py::test_an_archive_holds_all_state_and_merges_it",
     "test_bridge_dead_letters.py::test_rejected_messages_survive_a_restart_and_are_replayed",
     "test_bridge_http.py::test_a_request_over_tls_has_the_rendered_path_headers_and_body",
-    "test_bridge_kafka.py::test_a_record_has_its_key_headers_and_bytes",
     "test_bridge_mqtt.py::test_messages_cross_to_and_from_another_skein[ws]",
     "test_changes.py::test_a_limit_changes_at_once_and_stays",
     "test_changes_preview.py::test_the_check_agrees_with_what_clients_get",
@@ -139,6 +138,7 @@ TIMING = (
 )
 
 SLOW = (
+    "test_bridge_kafka.py::test_a_partition_without",
     "test_containers.py::test_a_rolling_update_with_the_chart_keeps_sessions[2-",
     "test_containers.py::test_a_rolling_update_with_the_chart_keeps_sessions[3-True",
     "test_containers.py::test_scaling_",
@@ -262,8 +262,6 @@ VARIANTS = (
     "test_bridge_dead_letters.py::test_a_message_that_keeps_failing_while_others_succeed_is_rejected",
     "test_bridge_http.py::test_a_retried_request_is_one_success",
     "test_bridge_http.py::test_a_connection_is_reused_only_after_a_complete_response",
-    "test_bridge_kafka.py::test_a_missing_topic_is_a_status_and_loses_nothing",
-    "test_bridge_kafka.py::test_tls_trusts_the_same_system_cas_as_other_connectors",
     "test_bridge_mqtt.py::test_properties_and_columns_cross",
     "test_bridge_mqtt.py::test_a_wrong_password_is_a_status_and_messages_wait_for_the_right_one",
     "test_bridge_mqtt.py::test_a_bridge_offers_its_alpn_protocol_and_lowers_its_qos",
@@ -343,8 +341,13 @@ AREAS = {
 
 PACKAGES = ("test_guest", "test_installed.py", "test_package", "test_release.py")
 
-# These bind a fixed port or print measurements.
-SERIAL = ("test_process.py::test_runs_without_any_configuration", "test_streams_scale.py")
+# These bind a fixed port, print measurements or run three JVMs.
+SERIAL = (
+    "test_bridge_kafka.py::test_a_partition_without_enough_replicas",
+    "test_bridge_kafka.py::test_the_loss_of_one_of_three_servers",
+    "test_process.py::test_runs_without_any_configuration",
+    "test_streams_scale.py",
+)
 
 # No node fails, stops, joins or leaves, so these get a long failover timeout.
 STABLE_CLUSTERS = (
