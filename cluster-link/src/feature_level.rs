@@ -62,6 +62,9 @@ impl FeatureLevel {
     /// Tenants have their own limits, and nodes ask each other for their usage.
     pub const TENANTS: Self = Self(4);
 
+    /// Shards publish receipts for the API's commands, and withdraw queued messages.
+    pub const COMMAND_RECEIPTS: Self = Self(4);
+
     /// The highest level that this version supports.
     pub const LATEST: Self = Self(4);
 

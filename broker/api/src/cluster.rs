@@ -3,6 +3,7 @@
 //! `node=` sends a request to one node. Otherwise the operation's [`FanOut`] says which nodes get it, and how their answers are combined. A node that
 //! fails is named in the reply. Between nodes the caller travels in a header, which counts only on their authenticated connections.
 
+mod ask;
 mod call;
 mod claims;
 #[cfg(test)]
@@ -26,6 +27,7 @@ use utoipa::PartialSchema;
 use utoipa::openapi::Required;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 
+pub(crate) use self::ask::{ask_others, ask_owner, encoded};
 use self::call::{Call, RESPONSE_BYTES_MAX, Target};
 pub(crate) use self::call::{Query, caller, has_caller};
 pub(crate) use self::claims::Claims;

@@ -34,6 +34,19 @@ pub fn clients(
             broker,
         } => Broker::of(broker, environment).and_then(|it| kick(&it, client, *yes, errors)),
         ClientsCommand::List { .. } => list(command, environment, out),
+        ClientsCommand::Queue {
+            client,
+            withdraw,
+            broker,
+        } => Broker::of(broker, environment).and_then(|api| {
+            let path = format!("/api/v5/clients/{}/mqueue_messages", encoded(client));
+            match withdraw {
+                Some(id) => api
+                    .request("DELETE", &format!("{path}/{}", encoded(id)), "")
+                    .map(drop),
+                None => list_queue(&api, &path, broker.json, out),
+            }
+        }),
         ClientsCommand::Show { client, broker } => {
             let path = format!("/api/v5/clients/{}", encoded(client));
             Broker::of(broker, environment)
@@ -42,6 +55,27 @@ pub fn clients(
         }
     };
     outcome(done, errors)
+}
+
+/// Writes a line for each queued message, in delivery order.
+fn list_queue(
+    broker: &Broker,
+    path: &str,
+    json: bool,
+    out: &mut dyn Write,
+) -> Result<(), CliError> {
+    if !json {
+        writeln!(out, "{:<32} {:<29} {:>7} TOPIC", "ID", "PUBLISHED", "BYTES")?;
+    }
+    broker.rows(path, &Query::default(), usize::MAX, |message| {
+        if json {
+            return writeln!(out, "{message}");
+        }
+        let text = |name: &str| one_line(message[name].as_str().unwrap_or("-"));
+        let (id, at, topic) = (text("msgid"), text("publish_at"), text("topic"));
+        let bytes = message["payload_size"].as_u64().unwrap_or_default();
+        writeln!(out, "{id:<32} {at:<29} {bytes:>7} {topic}")
+    })
 }
 
 /// Ends a session. On a terminal, it asks first if that discards messages.

@@ -50,8 +50,19 @@ pub fn operate(
                 alarms => alarms.map(drop),
             }
         }
-        OperateCommand::Audit { limit, broker } => with_api(broker, environment, |api| {
-            audit::audit(api, *limit, broker.json, out)
+        OperateCommand::Audit {
+            kind,
+            source,
+            limit,
+            broker,
+        } => with_api(broker, environment, |api| {
+            audit::audit(
+                api,
+                (kind.as_deref(), source.as_deref()),
+                *limit,
+                broker.json,
+                out,
+            )
         }),
         OperateCommand::Authenticators { broker } => with_api(broker, environment, |api| {
             authenticators::authenticators(api, broker.json, out)

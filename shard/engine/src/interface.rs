@@ -20,8 +20,9 @@ pub use self::activity::{Activity, ActivityPage, ActivityQuery};
 pub use self::admin::{
     AccessView, AclProbe, AdminQuery, AdminReply, AdminSubscription, ClientFilter, ClientView,
     ConnectionView, CopyOutcome, DelayedId, DelayedView, ListCursor, ListPage, MessageView,
-    MessagesOf, MessagesPage, PageRequest, PublishRequest, RetainedCopy, RetainedPage,
+    MessagesOf, MessagesPage, PageRequest, PublishRequest, Receipt, RetainedCopy, RetainedPage,
     RetainedView, SessionCopy, SlowState, SlowView, SubscriptionFilter, SubscriptionView,
+    Withdrawal, WithdrawalOutcome,
 };
 pub use self::batch::PublishBatch;
 pub(crate) use self::batch::{

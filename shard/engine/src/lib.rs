@@ -49,12 +49,13 @@ pub use interface::{
     Diagnostic, DropSample, Evacuation, GapReport, GroupPick, Handover, Input, InterestOptions,
     InterestUpdate, Interested, KnownGroups, LinkProgress, ListCursor, ListPage, MemoryPressure,
     MessageView, MessagesOf, MessagesPage, Next, NotRetained, Output, Outputs, OwnedPrincipal,
-    PageRequest, PeerIncarnation, Picks, Publish, PublishBatch, PublishRequest, Received,
+    PageRequest, PeerIncarnation, Picks, Publish, PublishBatch, PublishRequest, Receipt, Received,
     RefusalView, RequestId, RetainedChunk, RetainedCopy, RetainedPage, RetainedQuery, RetainedView,
     Retaining, RingMessage, RingReply, RpcEnvelope, STREAM_GRACE_PERIOD, SampledDrop, SessionCopy,
     SharedSubscription, SlowState, SlowView, StoredStream, StreamCommand, StreamMismatch,
     StreamPage, StreamQuery, StreamReply, StreamRpc, StreamStats, SubscriptionFilter,
-    SubscriptionView, TopicCounts, TraceEvent, TraceTarget, TracedPublish, Unrouted,
+    SubscriptionView, TopicCounts, TraceEvent, TraceTarget, TracedPublish, Unrouted, Withdrawal,
+    WithdrawalOutcome,
 };
 pub use key::{ConnectionKey, InboundLinkKey, OfConnection};
 pub use metrics::{

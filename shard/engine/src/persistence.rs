@@ -46,7 +46,7 @@ pub(crate) use self::message_range::{CONFIRMED, CONFIRMED_RANGE, MessageRange};
 pub(crate) use self::pacer::Pacer;
 pub(crate) use self::promises::PromiseId;
 pub(crate) use self::quota::{ENTRY_BYTES, QueueLength, Quota, part_bytes};
-pub(crate) use self::reads::{ReadKind, Reader};
+pub(crate) use self::reads::{ReadKind, Reader, Withdrawing};
 pub(crate) use self::session_state::{InboundQos2, Qos0, StoredState};
 pub(crate) use self::waiters::{DurableWaiter, Watermarks};
 

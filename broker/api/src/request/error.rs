@@ -67,6 +67,8 @@ catalogue! {
     NotFound = "NOT_FOUND", NOT_FOUND;
     /// The statement's FROM or WHERE does not match the sample event
     NotMatch = "NOT_MATCH", PRECONDITION_FAILED;
+    /// The message has been sent or has expired, so it can't be withdrawn
+    NotQueued = "NOT_QUEUED", CONFLICT;
     /// No client is subscribed to the topic of the request
     NoSubscribers = "NO_SUBSCRIBERS", NOT_FOUND;
     /// The resource has changed since it was read: `If-Match` does not name its current `ETag`

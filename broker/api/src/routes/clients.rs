@@ -4,6 +4,7 @@ pub(crate) mod import;
 pub(crate) mod messages;
 pub(crate) mod presence;
 mod query;
+pub(crate) mod queue;
 pub(crate) mod refusals;
 pub(crate) mod slow;
 mod stored;
@@ -315,6 +316,7 @@ pub(crate) async fn list_clients(
         query.gather(&broker).await?
     };
     broker.measure_queues(&mut views).await;
+    queue::discount_expired(&broker, &mut views).await;
     if query.sort.is_some() {
         views.sort_by_key(|it| core::cmp::Reverse(it.queued));
     }
@@ -404,6 +406,7 @@ pub(crate) async fn find(broker: &BrokerHandle, client: &str) -> Result<ClientVi
     let paging = PageSpec::new(None, None, Some(1))?;
     let (mut views, _) = gather(broker, paging, filter, AdminQuery::Clients, clients).await?;
     broker.measure_queues(&mut views).await;
+    queue::discount_expired(broker, &mut views).await;
     views.into_iter().next().ok_or_else(no_client)
 }
 

@@ -9,9 +9,22 @@ use super::BrokerArguments;
 #[derive(Args, Clone, Debug)]
 pub struct RequestArguments {
     /// Topic name
-    pub topic: String,
+    #[arg(required_unless_present_any = ["status", "withdraw"])]
+    pub topic: Option<String>,
     /// Payload; default: read from standard input
     pub payload: Option<String>,
+    /// Let the command wait this long for its device, at most 30d, and print its ID instead of the reply
+    #[arg(long, value_name = "DURATION", conflicts_with = "timeout")]
+    pub expiry: Option<Interval>,
+    /// With --expiry: the device, if several clients subscribe to the topic
+    #[arg(long, value_name = "ID", requires = "expiry")]
+    pub client: Option<String>,
+    /// Print the state of the command with this ID, and its reply
+    #[arg(long, value_name = "ID", conflicts_with_all = ["topic", "withdraw"])]
+    pub status: Option<String>,
+    /// Withdraw the command with this ID from its device's queue
+    #[arg(long, value_name = "ID", conflicts_with = "topic")]
+    pub withdraw: Option<String>,
     /// The topic of the reply, required for MQTT 3 devices; default: TOPIC/reply/RANDOM
     #[arg(long, value_name = "TOPIC")]
     pub response_topic: Option<String>,

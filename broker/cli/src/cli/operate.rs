@@ -23,8 +23,14 @@ pub enum OperateCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Show the audit log of changes and denials, the newest first
+    /// Show the audit log of all nodes, the newest first
     Audit {
+        /// Only entries of this kind
+        #[arg(long, value_parser = ["change", "login", "command", "publish", "export", "denial"])]
+        kind: Option<String>,
+        /// Only the requests of the API key or user with this name
+        #[arg(long, value_name = "NAME")]
+        source: Option<String>,
         /// Maximum number of rows
         #[arg(long, default_value_t = 100)]
         limit: usize,

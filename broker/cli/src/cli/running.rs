@@ -101,6 +101,17 @@ pub enum ClientsCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
+    /// List the messages in a client's queue with their IDs, or withdraw one
+    Queue {
+        /// Client ID
+        client: String,
+        /// Remove the message with this ID from the queue
+        #[arg(long, value_name = "ID")]
+        withdraw: Option<String>,
+        /// The target broker.
+        #[command(flatten)]
+        broker: BrokerArguments,
+    },
     /// List connected clients and offline sessions
     List {
         /// Only client IDs that contain this text

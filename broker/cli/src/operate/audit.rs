@@ -1,4 +1,4 @@
-//! `skein audit`: administrative changes and client denials.
+//! `skein audit`: requests to the API, and client denials.
 
 use std::io::Write;
 
@@ -11,14 +11,17 @@ use crate::escape::one_line;
 /// The API's maximum page size.
 const LIMIT_MAX: usize = 10_000;
 
-/// Writes a line for each change and each denial, the newest first.
+/// Writes a line for each entry, the newest first.
 pub(super) fn audit(
     broker: &Broker,
+    (kind, source): (Option<&str>, Option<&str>),
     limit: usize,
     json: bool,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
     let mut query = Query::default();
+    query.add("kind", kind);
+    query.add("source", source);
     query.add("limit", Some(&limit.clamp(1, LIMIT_MAX).to_string()));
     let page = broker.read(&query.append_to("/api/v5/audit"))?;
     if !json {
@@ -38,7 +41,7 @@ pub(super) fn audit(
     Ok(())
 }
 
-/// Formats a change or a denial as a table row.
+/// Formats a request or a denial as a table row.
 fn line(change: &Value) -> String {
     let text = |name: &str| change[name].as_str().unwrap_or_default();
     let time = to_second(text("time"));
@@ -65,11 +68,11 @@ fn line(change: &Value) -> String {
     let names = change["names"].as_array().into_iter().flatten();
     let names = names
         .filter_map(Value::as_str)
-        .map(|name| format!(" {name}"));
+        .map(|name| format!(" {}", one_line(name)));
     format!(
         "{:<19} {:<16} {:<15} {:>4} {} {}{}",
         time,
-        text("source"),
+        one_line(text("source")),
         text("source_ip"),
         change["http_status_code"].as_u64().unwrap_or_default(),
         text("http_method"),

@@ -102,6 +102,7 @@ impl DispatcherHandle {
                 | AdminQuery::Remove(_)
                 | AdminQuery::Subscribe(_)
                 | AdminQuery::Unsubscribe(..)
+                | AdminQuery::Withdraw(_)
         );
         let timeout = if is_write {
             WRITE_TIMEOUT

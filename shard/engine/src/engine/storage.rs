@@ -5,6 +5,7 @@ mod commit;
 mod load;
 mod qos2_internal;
 mod recovery;
+mod withdraw;
 
 pub(crate) use self::qos2_internal::{InternalDedup, StoredPublisher};
 pub use self::recovery::Restored;

@@ -3,6 +3,7 @@
 mod clients;
 mod copies;
 mod messages;
+mod receipts;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +33,9 @@ pub use self::clients::{
 pub use self::copies::{CopyOutcome, RetainedCopy, SessionCopy};
 pub use self::messages::{
     DelayedId, DelayedView, MessageView, MessagesOf, MessagesPage, RetainedPage, RetainedView,
+    Withdrawal, WithdrawalOutcome,
 };
+pub use self::receipts::Receipt;
 
 /// An operator's query or command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -135,6 +138,8 @@ pub enum AdminQuery {
     /// Remove a subscription, given the client ID and the filter as the client would send it, and
     /// [`AdminSubscription::record`]. Answered with [`AdminReply::Subscribed`].
     Unsubscribe(Box<str>, Box<str>, Option<Box<ClientSession>>),
+    /// Remove a message from a client's queue. Answered with [`AdminReply::Withdrawn`].
+    Withdraw(Arc<Withdrawal>),
     /// List the other nodes known to have interest in this filter. Answered with
     /// [`AdminReply::RemoteInterest`].
     RemoteInterest(Box<str>),
@@ -218,6 +223,8 @@ pub enum AdminReply {
     Topics(ListPage<Box<str>>),
     /// The diagnostics, newest first.
     Diagnostics(Vec<Diagnostic>),
+    /// Whether the message was removed.
+    Withdrawn(WithdrawalOutcome),
     /// The interested nodes.
     RemoteInterest(PeerSet),
     /// One result per filter in the query.

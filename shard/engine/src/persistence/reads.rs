@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use shard_table::Slab;
 use shard_topics::SessionIndex;
 use store_model::limits::PENDING_READS_MAX;
-use store_model::{Number, QueueChunk, Read, RequestId};
+use store_model::{EntryKey, Number, QueueChunk, Read, RequestId};
 
 use super::bodies::Bodies;
 use crate::interface::ControlRequestId;
@@ -46,6 +46,17 @@ pub(crate) enum Reader {
     Session(SessionKey, ReadKind),
     /// A stream under the number of its session record: for a request, or else for its maintenance.
     Stream(SessionIndex, Number, bool),
+    Withdrawal(Withdrawing),
+}
+
+/// The removal of an entry that is only on disk, for an admin query.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Withdrawing {
+    pub(crate) request: ControlRequestId,
+    pub(crate) key: SessionKey,
+    /// The session's read generation, which changes if its client comes or goes.
+    pub(crate) generation: u16,
+    pub(crate) entry: EntryKey,
 }
 
 /// The part of a session to read. The `u16` is a generation that detects stale replies.

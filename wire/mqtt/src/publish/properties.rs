@@ -78,6 +78,12 @@ impl<'a> PublishProperties<'a> {
         Ok(set)
     }
 
+    /// The reverse of [`Self::forward`]. Malformed bytes give no properties.
+    #[must_use]
+    pub fn from_forwarded(section: &'a [u8]) -> Self {
+        Self::decode(section, Side::Server).unwrap_or_default()
+    }
+
     /// The properties to forward to subscribers, encoded without their length: all except expiry
     /// interval, topic alias and subscription identifiers.
     ///

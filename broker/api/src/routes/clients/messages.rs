@@ -14,7 +14,9 @@ use shard_engine::limits::ADMIN_ROWS_MAX;
 use shard_engine::{MessageView, MessagesOf};
 use store_model::{EntryKey, Number};
 use utoipa::{IntoParams, ToSchema};
+use wire_message::ShardId;
 
+use super::queue::{is_expired, message_id};
 use super::stored::{self, SessionReader};
 use crate::auth::Namespace;
 use crate::request::{PageMeta, PageSpec, Parameters, Problem, time};
@@ -38,7 +40,7 @@ pub(crate) struct MessagesQuery {
 
 /// A position in a session's messages, which begin in memory and continue on disk.
 #[derive(Clone, Copy, Default)]
-struct Cursor {
+pub(super) struct Cursor {
     /// The offset in memory.
     skip: usize,
     /// The priority and number of the last entry read from disk.
@@ -92,6 +94,9 @@ impl FromStr for Cursor {
 /// A queued or in-flight message
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ClientMessage {
+    /// For a message of the API, the `id` that `/publish` or `/request` returned. Missing if `payload` is not available
+    #[serde(skip_serializing_if = "Option::is_none")]
+    msgid: Option<String>,
     /// Including the listener's mount point
     topic: String,
     /// QoS of the delivery
@@ -118,8 +123,10 @@ pub(crate) struct ClientMessages {
 impl ClientMessage {
     fn new(view: MessageView, namespace: &Namespace, has_payload: bool) -> Self {
         let shown = view.payload_bytes.min(PAYLOAD_BYTES_MAX);
+        let msgid = message_id(&view);
         let message = view.message.filter(|_| has_payload);
         Self {
+            msgid,
             topic: namespace.own_topic(&view.topic).unwrap_or_default(),
             qos: view.qos.bits(),
             payload_size: view.payload_bytes,
@@ -130,17 +137,14 @@ impl ClientMessage {
     }
 }
 
-/// Reads a page of a client's in-flight messages if `are_sent`, otherwise of its queued ones.
-async fn read(
+/// The shard of a session, a page of its in-flight or queued messages including expired ones, and the next position.
+pub(super) async fn read_page(
     broker: &BrokerHandle,
-    namespace: &Namespace,
     client: &str,
-    query: &MessagesQuery,
+    Cursor { skip, after }: Cursor,
+    limit: usize,
     are_sent: bool,
-) -> Result<Json<ClientMessages>, Problem> {
-    let limit = query.limit.unwrap_or(usize::MAX).min(ADMIN_ROWS_MAX);
-    let paging = PageSpec::<Cursor>::new(query.cursor.as_deref(), None, Some(limit))?;
-    let Cursor { skip, after } = paging.from.encrypted(namespace, [4, 3, 2, 1]);
+) -> Result<(ShardId, Vec<MessageView>, Option<Cursor>), Problem> {
     let wanted = MessagesOf {
         client: client.into(),
         are_sent,
@@ -174,6 +178,22 @@ async fn read(
     } else {
         None
     };
+    Ok((shard, rows, next))
+}
+
+/// Reads a page of a client's in-flight messages if `are_sent`, otherwise of its queued ones.
+async fn read(
+    broker: &BrokerHandle,
+    namespace: &Namespace,
+    client: &str,
+    query: &MessagesQuery,
+    are_sent: bool,
+) -> Result<Json<ClientMessages>, Problem> {
+    let limit = query.limit.unwrap_or(usize::MAX).min(ADMIN_ROWS_MAX);
+    let paging = PageSpec::<Cursor>::new(query.cursor.as_deref(), None, Some(limit))?;
+    let from = paging.from.encrypted(namespace, [4, 3, 2, 1]);
+    let (_, mut rows, next) = read_page(broker, client, from, limit, are_sent).await?;
+    rows.retain(|view| are_sent || !is_expired(view));
     let has_payload = query.payload.as_deref() == Some("base64");
     let row = |view| ClientMessage::new(view, namespace, has_payload);
     Ok(Json(ClientMessages {
@@ -185,7 +205,7 @@ async fn read(
 declare!(list_queued: access = Viewer, scope = Connections, cluster = Owner, admits_tenants = true);
 /// List the next messages in a client's queue
 ///
-/// Messages on disk are included. Pages may skip or repeat messages while the client consumes its queue.
+/// Messages on disk are included, and expired ones are not. Pages may skip or repeat messages while the client consumes its queue.
 #[utoipa::path(get, path = "/clients/{clientid}/mqueue_messages", operation_id = "list_waiting", tag = "Clients", params(("clientid" = String, Path,), MessagesQuery), responses((status = 200, body = ClientMessages)))]
 pub(crate) async fn list_queued(
     broker: BrokerHandle,

@@ -44,7 +44,10 @@ impl SessionReader<'_> {
                     if rows.len() >= limit {
                         return Ok(after);
                     }
-                    rows.push(MessageView::new(&entry.message, entry.queued.qos, clock));
+                    rows.push(MessageView {
+                        stored_as: Some((entry.queued.priority, entry.number)),
+                        ..MessageView::new(&entry.message, entry.queued.qos, clock)
+                    });
                 } else if are_sent && inflight.last().is_none_or(|last| *last < position) {
                     // In-flight entries without a record of their own are at the front of the queue.
                     return Ok(None);

@@ -86,7 +86,7 @@ fn status_of(published: &[Published]) -> StatusCode {
     }
 }
 
-/// Publishes all messages through one shard, which preserves their order and routes them to the others.
+/// Charges the tenant for the messages, and publishes them.
 async fn publish_all(
     broker: &BrokerHandle,
     namespace: &Namespace,
@@ -94,6 +94,16 @@ async fn publish_all(
 ) -> Result<Vec<Published>, Problem> {
     let (count, bytes) = (requests.len(), requests.iter().map(size).sum());
     namespace.charge(broker, count, bytes).await?;
+    publish_charged(broker, namespace, requests).await
+}
+
+/// Publishes all messages through one shard, which preserves their order and routes them to the others.
+pub(super) async fn publish_charged(
+    broker: &BrokerHandle,
+    namespace: &Namespace,
+    requests: Vec<PublishRequest>,
+) -> Result<Vec<Published>, Problem> {
+    let count = requests.len();
     let mut published = Vec::with_capacity(count);
     let mut requests = mounted(namespace, requests)?.into_iter().peekable();
     while requests.peek().is_some() {

@@ -1,25 +1,31 @@
 //! `/request`: publishes a message and waits for the reply.
 
+pub(crate) mod followed;
+
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, Mutex, Weak};
 
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use broker_config::value::Interval;
 use broker_control::{HttpConnection, locked};
 use broker_integration::Integration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use shard_engine::Receipt;
 use tokio::sync::Mutex as AsyncMutex;
 use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
-use wire_message::{Qos, TopicRef};
+use wire_message::{Qos, Serial, TopicRef};
 use wire_mqtt::{Publish, PublishProperties, ReasonCode, RetainHandling};
 
+use self::followed::FollowedCommand;
 use super::publish::{Encoding, TopicLimits};
 use super::subscriber::{Incoming, ReceivedMessage, Subscriber, check_filter, parse_duration};
 use crate::auth::{Namespace, Scope, WatchSlots, random};
-use crate::request::{AuditNames, Audited, Body, ErrorCode, Problem};
+use crate::request::{AuditNames, Audited, Body, ErrorCode, Problem, Subjects};
 use crate::routes::clients::subscriptions::parse_qos;
 use crate::routes::context::Context;
 use crate::routes::local_client::device_mount;
@@ -52,6 +58,12 @@ pub(crate) struct RequestMessage {
     response_topic: Option<String>,
     /// A top-level field of the JSON payload, whose value the reply must repeat
     correlation_field: Option<String>,
+    /// `false`: respond at once with an ID for `GET /request/{id}`. Default: `true`, unless `expiry` is set
+    wait: Option<bool>,
+    /// How long the command may stay queued, at most `30d`; default with `wait: false`: `1d`
+    expiry: Option<String>,
+    /// With `wait: false`, the device whose copy is followed; default: the only persistent subscriber, preferring those without a wildcard
+    clientid: Option<String>,
 }
 
 impl Audited for RequestMessage {
@@ -73,26 +85,53 @@ declare!(send_request: access = Administrator, scope = Publish, cluster = Local,
 /// Publish a message and wait for the reply; only for administrators
 ///
 /// A key with scopes needs `connections` as well as `publish`. The ACL does not apply. Without a reply, the error is
-/// `NO_SUBSCRIBERS` or `REPLY_TIMEOUT`.
-#[utoipa::path(post, path = "/request", tag = "Publish", request_body = RequestMessage, responses((status = 200, body = ReplyMessage)))]
+/// `NO_SUBSCRIBERS` or `REPLY_TIMEOUT`. With `expiry` or `wait: false`, the response is 202 with an ID to follow the command.
+#[utoipa::path(post, path = "/request", tag = "Publish", request_body = RequestMessage, responses((status = 202, description = "The command is queued or sent", body = FollowedCommand), (status = 200, body = ReplyMessage)))]
 pub(crate) async fn send_request(
     context: Context,
     namespace: Namespace,
     Extension(integration): Extension<Integration>,
+    subjects: Option<Extension<Subjects>>,
     connection: Option<Extension<HttpConnection>>,
     body: Result<Body<RequestMessage>, Problem>,
-) -> Result<Json<ReplyMessage>, Problem> {
-    // Any topic can be named as the response topic, so a request is also a read.
-    if !context.caller.scopes.contains(Scope::Connections) {
-        let message = "reading a reply also needs the scope `connections`";
-        return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
-    }
+) -> Result<Response, Problem> {
+    check_scope(&context)?;
     let Body(request) = body?;
-    let topic = parse_topic("topic", &request.topic)?;
     TopicLimits::new(&context.broker).check(&request.topic)?;
+    if request.wait == Some(false) || request.expiry.is_some() {
+        // A request that another node has forwarded is recorded there.
+        let subjects = subjects.map(|it| it.0).unwrap_or_default();
+        let command = followed::send(&context, &namespace, &subjects, request).await?;
+        return Ok((StatusCode::ACCEPTED, Json(command)).into_response());
+    }
+    if request.clientid.is_some() {
+        let message = "`clientid` needs `expiry` or `wait: false`";
+        return Err(Problem::bad_request(message));
+    }
+    let reply = send_and_wait(context, namespace, integration, connection, request).await?;
+    Ok(reply.into_response())
+}
+
+/// Any topic can be named as the response topic, so a request is also a read.
+fn check_scope(context: &Context) -> Result<(), Problem> {
+    if context.caller.scopes.contains(Scope::Connections) {
+        return Ok(());
+    }
+    let message = "reading a reply also needs the scope `connections`";
+    Err(Problem::new(ErrorCode::ApiKeyNotAllow, message))
+}
+
+async fn send_and_wait(
+    context: Context,
+    namespace: Namespace,
+    integration: Integration,
+    connection: Option<Extension<HttpConnection>>,
+    request: RequestMessage,
+) -> Result<Json<ReplyMessage>, Problem> {
+    let topic = parse_topic("topic", &request.topic)?;
     let timeout = parse_timeout(request.timeout.as_deref().unwrap_or("10s"))?;
     let payload = request.payload_encoding.decode(request.payload.clone())?;
-    let matcher = ReplyMatcher::new(&request, &payload)?;
+    let (_, matcher) = ReplyMatcher::new(&request, &payload)?;
     let mut publish = Publish {
         qos: parse_qos(request.qos.unwrap_or(1))?,
         properties: matcher.properties(device_mount(
@@ -126,6 +165,8 @@ pub(crate) async fn send_request(
         )
     })??;
 
+    let bytes = request.topic.len() + payload.len();
+    namespace.charge(&context.broker, 1, bytes).await?;
     // The key may be revoked during either wait.
     context.auth.reauthorize(&context.caller)?;
     let sent = Instant::now();
@@ -134,7 +175,7 @@ pub(crate) async fn send_request(
     let has_rule = has_rule(&integration, &namespace.topic(&request.topic));
     let reply = receive_reply(subscriber, &matcher, topic, has_rule);
     let message = timeout_at(deadline, reply).await.map_err(|_| {
-        let message = format!("no reply on `{}` within {timeout}", matcher.topic);
+        let message = format!("no reply on `{}` within {timeout}; the command has expired, unless it was already sent. Set `expiry` for a device that sleeps", matcher.topic);
         Problem::new(ErrorCode::ReplyTimeout, message)
     })??;
     context.auth.reauthorize(&context.caller)?;
@@ -146,6 +187,7 @@ pub(crate) async fn send_request(
 }
 
 /// Recognizes the reply to one request.
+#[derive(Deserialize, Serialize)]
 struct ReplyMatcher {
     topic: String,
     correlation_data: String,
@@ -154,8 +196,10 @@ struct ReplyMatcher {
 }
 
 impl ReplyMatcher {
-    fn new(request: &RequestMessage, payload: &[u8]) -> Result<Self, Problem> {
-        let correlation_data = hex::encode(random::<8>()?);
+    /// Also returns the random number that the correlation data is made from.
+    fn new(request: &RequestMessage, payload: &[u8]) -> Result<(Serial, Self), Problem> {
+        let serial = Serial::new(u64::from_be_bytes(random()?));
+        let correlation_data = Receipt::correlation_data(serial);
         // A device that is confined to its own subtree may publish below the request's topic.
         let default = || format!("{}/reply/{correlation_data}", request.topic);
         let topic = request.response_topic.clone().unwrap_or_else(default);
@@ -170,11 +214,12 @@ impl ReplyMatcher {
                         "the payload is not a JSON object with the field `{name}`"
                     ))),
                 });
-        Ok(Self {
+        let matcher = Self {
             topic,
             correlation_data,
             field: field.transpose()?,
-        })
+        };
+        Ok((serial, matcher))
     }
 
     /// The properties that tell an MQTT 5 device how to reply. Its `mount` point is added to the topic of its reply.
@@ -248,7 +293,8 @@ fn parse_topic<'a>(field: &str, text: &'a str) -> Result<TopicRef<'a>, Problem> 
 fn parse_timeout(text: &str) -> Result<Interval, Problem> {
     let timeout = parse_duration("timeout", text)?;
     if timeout.0.is_zero() || timeout > TIMEOUT_MAX {
-        let message = format!("`timeout` must be positive and at most {TIMEOUT_MAX}");
+        let message =
+            format!("`timeout` must be positive and at most {TIMEOUT_MAX}; `expiry` can be longer");
         return Err(Problem::bad_request(message));
     }
     Ok(timeout)

@@ -243,6 +243,12 @@ fn incoming(event: &Event<'_>) -> Option<Result<Incoming, Problem>> {
 
 impl From<&Delivery<'_>> for ReceivedMessage {
     fn from(Delivery { topic, publish }: &Delivery<'_>) -> Self {
+        Self::new(topic.as_str(), publish)
+    }
+}
+
+impl ReceivedMessage {
+    pub(super) fn new(topic: &str, publish: &Publish<'_>) -> Self {
         let (payload, payload_encoding) = match str::from_utf8(publish.payload) {
             Ok(text) => (text.to_owned(), Encoding::Plain),
             Err(_) => (STANDARD.encode(publish.payload), Encoding::Base64),
@@ -250,7 +256,7 @@ impl From<&Delivery<'_>> for ReceivedMessage {
         let properties = &publish.properties;
         let pairs = properties.user_properties.iter();
         Self {
-            topic: topic.as_str().to_owned(),
+            topic: topic.to_owned(),
             payload,
             payload_encoding,
             qos: publish.qos.bits(),

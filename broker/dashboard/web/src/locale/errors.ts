@@ -14,6 +14,7 @@ const summaries = (): Record<Schemas["ErrorCode"], string> => ({
   METHOD_NOT_ALLOWED: t("Operation not supported"),
   NOT_FOUND: t("Not found"),
   NOT_MATCH: t("No match"),
+  NOT_QUEUED: t("Not queued"),
   NO_SUBSCRIBERS: t("No subscribers"),
   PRECONDITION_FAILED: t("Changed by someone else"),
   REPLY_TIMEOUT: t("No reply"),

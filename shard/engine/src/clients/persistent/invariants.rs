@@ -23,6 +23,7 @@ impl Clients {
                     of == key && !matches!(kind, ReadKind::Measure | ReadKind::Oldest { .. })
                 }
                 Reader::Group(_) => is_read_for_group(session.number),
+                Reader::Withdrawal(it) => it.key == key,
                 Reader::Admin(_) | Reader::Internal(_) | Reader::Stream(..) => false,
             };
             assert!(

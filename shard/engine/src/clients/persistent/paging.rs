@@ -109,6 +109,26 @@ impl Clients {
         }
     }
 
+    /// Subtracts an entry that was only on disk from its session's queue.
+    pub(crate) fn uncount_entry(&mut self, key: SessionKey, entry: &StoredEntry, is_sent: bool) {
+        let Some(session) = self.sessions.get_mut(key) else {
+            return;
+        };
+        let tenant = self.store.quota().tenant_of(&session.client);
+        let Some(disk) = session.disk.as_mut() else {
+            return;
+        };
+        if is_sent {
+            let bytes = ENTRY_BYTES + part_bytes(&entry.message, 1);
+            disk.remove_inflight(bytes, self.store.account(tenant));
+        } else {
+            self.queued = self.queued.saturating_sub(disk.entries().min(1));
+            disk.remove_entries(1, self.store.account(tenant));
+            disk.bytes = disk.bytes.saturating_sub(entry.message.cost_bytes() as u64);
+            disk.reset_trimming();
+        }
+    }
+
     /// The delivery of an entry that was read.
     pub(crate) fn stored_delivery(
         &self,

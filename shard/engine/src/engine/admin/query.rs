@@ -165,9 +165,7 @@ impl Engine {
             AdminQuery::ReadStore(read) => return self.start_admin_read(request_id, read),
             AdminQuery::Retained(query) => AdminReply::Retained(handler.list_retained(query, now)),
             AdminQuery::Slow(request) => AdminReply::Slow(handler.list_slow(&request, now)),
-            AdminQuery::Stream(name, query) => {
-                return self.query_stream(request_id, name, query, out);
-            }
+            AdminQuery::Stream(name, it) => return self.query_stream(request_id, name, it, out),
             AdminQuery::StreamMismatches => {
                 AdminReply::StreamMismatches(self.clients.streams.leaders.mismatches())
             }
@@ -180,8 +178,9 @@ impl Engine {
             AdminQuery::Unsubscribe(client, filter, record) => {
                 return self.unsubscribe_client(request_id, &client, &filter, record, out);
             }
-            AdminQuery::RemoteInterest(text) => {
-                AdminReply::RemoteInterest(handler.remote_interest(&text))
+            AdminQuery::Withdraw(it) => return self.withdraw_message(request_id, &it, out),
+            AdminQuery::RemoteInterest(it) => {
+                AdminReply::RemoteInterest(handler.remote_interest(&it))
             }
             AdminQuery::HasInterest(texts) => AdminReply::HasInterest(handler.has_interest(&texts)),
             AdminQuery::Diagnostics(client) => {

@@ -1,13 +1,15 @@
 //! PUBACK, PUBREC, PUBREL and PUBCOMP from a client.
 
-use shard_session::{Acknowledged, Outbound};
-use wire_message::{Instant, Qos};
+use std::sync::Arc;
+
+use shard_session::{Acknowledged, Delivery, Outbound};
+use wire_message::{Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, TopicName};
 use wire_mqtt::{Ack, AckKind, PacketId, ReasonCode};
 
 use crate::engine::Engine;
 use crate::engine::cluster::TransportEvent;
 use crate::engine::receive::Step;
-use crate::interface::{Outputs, Violation};
+use crate::interface::{Outputs, Receipt, Violation};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
 
@@ -61,6 +63,7 @@ impl Engine {
             }
             // [v5 4.3.3-4], [v311 4.3.3-1].
             Acknowledged::SendPubrel => {
+                self.note_delivery(session_key, released.as_ref());
                 if let Some(delivery) = released
                     && self.clients.write_release(number, &delivery, id)
                 {
@@ -118,6 +121,7 @@ impl Engine {
         match acknowledge(&mut session.outbound, id) {
             Acknowledged::Done(delivery) => {
                 self.clients.write_completion(number, delivery.as_ref(), id);
+                self.note_delivery(session_key, delivery.as_ref());
                 self.complete_delivery(session_key, now, out);
             }
             Acknowledged::Unknown if session.outbound.contains(id) => {
@@ -126,6 +130,40 @@ impl Engine {
             Acknowledged::SendPubrel | Acknowledged::Unknown => return None,
         }
         Some(Step::Done)
+    }
+
+    /// A client has acknowledged a delivery.
+    #[inline]
+    fn note_delivery(&mut self, key: SessionKey, delivery: Option<&Delivery>) {
+        if let Some(delivery) = delivery
+            && delivery.message().publisher() == PublisherId::BROKER
+        {
+            self.publish_receipt(key, delivery.message(), Receipt::Delivered);
+        }
+    }
+
+    /// Publishes a receipt for a session's copy of `message`, if that is a command.
+    #[cold]
+    pub(crate) fn publish_receipt(&mut self, key: SessionKey, message: &Message, receipt: Receipt) {
+        if let Some(serial) = Receipt::command_of(message)
+            && let Some(session) = self.clients.sessions.get(key)
+            && let Ok(topic) = TopicName::try_from(Receipt::topic(serial).as_str())
+        {
+            let payload = receipt.payload(session.client.as_str());
+            let receipt = MessageRef {
+                topic: topic.as_ref(),
+                payload: payload.as_bytes(),
+                properties: &[],
+                qos: Qos::AtLeastOnce,
+                retain: false,
+                expiry: Expiry::NEVER,
+                received_at: self.clients.now,
+                publisher: PublisherId::BROKER,
+                provenance: Provenance::NONE,
+            };
+            self.internal
+                .push(Arc::new(receipt.to_message()), Vec::new());
+        }
     }
 
     /// A message in flight awaits another type of acknowledgement, \[v311 4.8.0-1\].

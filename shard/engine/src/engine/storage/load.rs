@@ -255,6 +255,7 @@ impl Engine {
                 return out.control(ControlOutput::Reply { id: request, reply });
             }
             Some(Reader::Group(read)) => return self.group_backlog_read(read, answer, now, out),
+            Some(Reader::Withdrawal(it)) => return self.continue_withdrawal(it, answer, now, out),
             Some(Reader::Stream(index, number, is_request)) => {
                 return self.stream_read(index, number, is_request, answer);
             }
@@ -307,7 +308,7 @@ impl Engine {
         }
     }
 
-    fn add_page(
+    pub(super) fn add_page(
         &mut self,
         key: SessionKey,
         entries: &[StoredEntry],

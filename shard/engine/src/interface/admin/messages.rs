@@ -72,6 +72,32 @@ pub struct MessageView {
     pub until: Option<UnixMillis>,
     /// The message, if it is kept.
     pub message: Option<Arc<Message>>,
+    /// The priority and number of its queue entry, if it is stored.
+    pub stored_as: Option<(u8, Number)>,
+}
+
+/// A queued message to be removed, as its [`MessageView`] identifies it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Withdrawal {
+    /// The client ID.
+    pub client: Box<str>,
+    /// Identifies a message that is not stored, by its address.
+    pub message: Arc<Message>,
+    /// See [`MessageView::stored_as`].
+    pub stored_as: Option<(u8, Number)>,
+}
+
+/// The result of a [`Withdrawal`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WithdrawalOutcome {
+    /// The removal is durable.
+    Removed,
+    /// The message was sent, and is not acknowledged.
+    InFlight,
+    /// The session or the message is not here.
+    Missing,
+    /// The queue is being read, or can't be read. Try again.
+    Busy,
 }
 
 impl MessageView {
@@ -85,6 +111,7 @@ impl MessageView {
             since: clock.at(message.received_at()),
             until: clock.expires_at(message.expiry()),
             message: Some(Arc::clone(message)),
+            stored_as: None,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Listing a client's queued and in-flight messages.
 
 use shard_session::Unacked;
+use store_model::Number;
 
 use super::QueryHandler;
 use crate::clients::topic_of;
@@ -43,7 +44,10 @@ impl QueryHandler<'_> {
     fn message_view(&self, message: Unacked<'_>) -> MessageView {
         let clock = self.info.clock;
         match message {
-            Unacked::Kept(delivery) => MessageView::new(delivery.message(), delivery.qos(), clock),
+            Unacked::Kept(delivery) => MessageView {
+                stored_as: delivery.record().map(|it| (it.priority, Number(it.number))),
+                ..MessageView::new(delivery.message(), delivery.qos(), clock)
+            },
             // A delivery with an expiry always holds its message, so this one has no expiry.
             Unacked::Metadata(metadata) => MessageView {
                 topic: topic_of(self.router.routes(), message).to_owned(),
@@ -52,6 +56,7 @@ impl QueryHandler<'_> {
                 since: clock.at(metadata.received_at),
                 until: None,
                 message: None,
+                stored_as: None,
             },
         }
     }

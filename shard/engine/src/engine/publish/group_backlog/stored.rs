@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use store_model::{Answer, FlightStage, Number, QueueChunk, Read, StoredEntry};
+use store_model::{Answer, FlightStage, Number, QueueChunk, Read};
 use wire_message::{Instant, Message, Qos};
 use wire_mqtt::PacketId;
 
 use super::{BacklogHandler, Holder, OFFER_INTERVAL, PageRequest};
 use crate::clients::MovedEntry;
 use crate::key::SessionKey;
-use crate::persistence::{ENTRY_BYTES, Reader, part_bytes};
+use crate::persistence::Reader;
 
 /// The maximum number of pages that are being read. Further requests are repeated after a pause.
 const READS_MAX: usize = 16;
@@ -204,7 +204,7 @@ impl BacklogHandler<'_> {
                 continue;
             }
             if let Some(key) = key {
-                self.uncount(key, &entry, is_sent);
+                self.clients.uncount_entry(key, &entry, is_sent);
             }
             let flight = flight.copied();
             messages.push((entry.message, MovedEntry { place, flight }));
@@ -217,27 +217,6 @@ impl BacklogHandler<'_> {
             }
         }
         messages
-    }
-
-    /// Subtracts a redispatched entry from its session's queue.
-    fn uncount(&mut self, key: SessionKey, entry: &StoredEntry, is_sent: bool) {
-        let clients = &mut *self.clients;
-        let Some(session) = clients.sessions.get_mut(key) else {
-            return;
-        };
-        let tenant = clients.store.quota().tenant_of(&session.client);
-        let Some(disk) = session.disk.as_mut() else {
-            return;
-        };
-        if is_sent {
-            let bytes = ENTRY_BYTES + part_bytes(&entry.message, 1);
-            disk.remove_inflight(bytes, clients.store.account(tenant));
-        } else {
-            clients.queued = clients.queued.saturating_sub(disk.entries().min(1));
-            disk.remove_entries(1, clients.store.account(tenant));
-            disk.bytes = disk.bytes.saturating_sub(entry.message.cost_bytes() as u64);
-            disk.reset_trimming();
-        }
     }
 
     fn finish_read(&mut self, key: SessionKey) {
