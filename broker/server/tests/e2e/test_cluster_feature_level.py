@@ -27,6 +27,11 @@ def test_a_cluster_reports_its_level_and_takes_no_limit_below_it(start, tmp_path
     refusal = node.cli("config", "set", "rule_engine.dead_letter_ttl", "7d", *config)
     assert refusal.returncode == 1 and "needs feature level 4" in refusal.stderr
 
+    node.expect_log("config_refused.*`files`")
+    schema = '{ type = avro, source = "\\"int\\"", files = [{ name = a, source = "{}" }] }'
+    assert "needs feature level 4" in node.cli("config", "set", "schema_registry.schemas.s", schema, *config).stderr
+    assert "needs feature level 4" in node.cli("delayed", "cancel", "t", *config).stderr
+
     node.expect_log("config_refused.*overflow = auto")
     queue = ("config", "set", "mq.declared.q")
     refusal = node.cli(*queue, "{ topic_filter = t, overflow = auto }", *config)

@@ -270,3 +270,24 @@ def test_a_running_jq_program_ends_with_the_broker(broker, number):
     broker.terminate(number)
     until(lambda: not any(state(pid) for pid in busy), "the process ends")
     broker.start()
+
+
+def test_a_schema_of_several_files_is_added_by_the_command_and_survives_a_restart(broker):
+    def schemas(*arguments):
+        return broker.cli("schemas", *arguments, "--config", str(broker.config_file()))
+
+    (broker.folder / "api/common").mkdir(parents=True)
+    (broker.folder / "api/common/signal.proto").write_text(
+        'syntax = "proto3"; package c; message S { sint32 rssi = 1; }'
+    )
+    (broker.folder / "api/up.proto").write_text(
+        'syntax = "proto3"; import "common/signal.proto"; message Up { c.S s = 1; }'
+    )
+    assert "'common/signal.proto' not found" in schemas("add", "up", "api/up.proto").stderr
+    assert schemas("add", "up", "api/up.proto", "api/common/signal.proto").returncode == 0
+    create(broker, "/rules", {"id": "r"} | rule("SELECT schema_decode('up', payload, 'Up') AS v FROM \"in\""))
+    broker.stop()
+    client = watcher(broker.start())
+    client.publish("in", b"\x0a\x02\x08\x77")
+    assert json.loads(client.message().payload) == {"s": {"rssi": -60}}
+    assert schemas("list").stdout.split()[-3:] == ["up", "protobuf", "2"]

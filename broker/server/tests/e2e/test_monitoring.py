@@ -216,6 +216,7 @@ class Collector(HTTPServer):
     def __init__(self):
         super().__init__((HOST, 0), Taker)
         self.told = []
+        self.refusals = []
         self.thread = threading.Thread(target=self.serve_forever)
         self.thread.start()
 
@@ -235,8 +236,10 @@ class Taker(BaseHTTPRequestHandler):
             return  # The broker stopped during an export.
         assert self.headers["x-key"] == "secret"
         try:
-            self.server.told.append(json_format.Parse(body, self.server.KINDS[self.path]()))
-            self.send_response(200)
+            request = json_format.Parse(body, self.server.KINDS[self.path]())
+            status = self.server.refusals.pop() if self.server.refusals else 200
+            self.server.told.append(request if status == 200 else (status, request))
+            self.send_response(status)
         except json_format.ParseError as error:
             self.server.told.append(error)
             self.send_response(400)
@@ -306,6 +309,12 @@ def test_a_collector_is_told_how_messages_pass(start):
         assert set(found) == {"receive followed/a", "send followed/a"}
         # The protocol has these in hexadecimal, where all others that speak of it in JSON have base64.
         assert all(span.trace_id == b64decode(trace) for span in found.values())
+
+        broker.expect_log("monitoring_down")
+        collector.refusals.append(503)
+        publisher.publish("followed/b", "x", 1, props=properties)
+        [(_, refused)] = until(lambda: collector.all(tuple), "a request is refused")
+        until(lambda: refused in collector.told, "it is sent again")
         # It would warn if the collector stopped first.
         broker.stop()
     finally:

@@ -419,6 +419,7 @@ CHANGING_CLUSTERS = (
     "test_backup.py::test_an_archive_of_a_single_broker_restores_into_a_node",
     "test_backup_safety.py::test_copies_form_a_cluster",
     "test_bridge_damage.py::test_a_leader_quarantines",
+    "test_bridge_mqtt_sessions.py::test_a_cluster",
     "test_cluster.py",
     "test_cluster_",
     "test_containers.py::test_a_rolling_update_with_the_chart_keeps_sessions",

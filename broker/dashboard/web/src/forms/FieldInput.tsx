@@ -3,7 +3,8 @@ import { Plus, X } from "lucide-react";
 import { t } from "../locale/translate";
 import { IconCommand } from "../ui/controls";
 import { plain } from "../ui/format";
-import type { Field } from "./fields";
+import type { Field, TextFile } from "./fields";
+import { FilesInput } from "./FilesInput";
 import { PemInput } from "./PemInput";
 
 interface Props {
@@ -48,7 +49,7 @@ function Pairs({ pairs, onChange }: { pairs: Pair[]; onChange: (pairs: Pair[]) =
 
 export function FieldInput({ field, value, error, onChange }: Props) {
   const { kind = "text", label, help, required } = field;
-  const wide = field.wide ?? ["code", "json", "pairs", "file"].includes(kind);
+  const wide = field.wide ?? ["code", "json", "pairs", "file", "files"].includes(kind);
   const frame = {
     label,
     description: help,
@@ -98,6 +99,12 @@ export function FieldInput({ field, value, error, onChange }: Props) {
           fileInputProps={{ onClick: (event) => (event.currentTarget.value = "") }}
           onChange={(file) => onChange(file ?? "")}
         />
+      );
+    case "files":
+      return (
+        <Input.Wrapper {...frame} labelElement="div">
+          <FilesInput files={value as TextFile[]} onChange={onChange} />
+        </Input.Wrapper>
       );
     case "pem":
       return <PemInput {...input} set={onChange} />;

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { blamedField, toRequest, type Field } from "./fields";
+import { blamedField, toRequest, withFile, type Field } from "./fields";
 
 const fields: Field[] = [
   { name: "server", label: "", required: true },
@@ -39,4 +39,10 @@ test("an API error is shown at the field that it names", () => {
   );
   expect(blamedField(fields, "server: no port")).toBe("server");
   expect(blamedField(fields, "the broker is busy")).toBeUndefined();
+});
+
+test("a chosen file replaces the one with its name in any folder", () => {
+  const files = [{ name: "gw/gw.proto", source: "old" }];
+  expect(withFile(files, { name: "gw.proto", source: "new" })).toEqual([{ name: "gw/gw.proto", source: "new" }]);
+  expect(withFile(files, { name: "w.proto", source: "" })).toHaveLength(2);
 });

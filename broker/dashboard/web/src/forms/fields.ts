@@ -8,7 +8,7 @@ export interface Field {
   /** A dotted path into the request. */
   name: string;
   label: string;
-  kind?: "text" | "password" | "number" | "switch" | "code" | "json" | "list" | "pairs" | "time" | "file" | "pem";
+  kind?: "text" | "password" | "number" | "switch" | "code" | "json" | "list" | "pairs" | "time" | "file" | "files" | "pem";
   options?: Option[];
   required?: boolean;
   /** Shown, but not editable. */
@@ -23,6 +23,18 @@ export interface Field {
   section?: string;
   /** Left as it is in the document, present or not, unless the user edits it. */
   sparse?: boolean;
+}
+
+export interface TextFile {
+  name: string;
+  source: string;
+}
+
+/** Adds a file, or replaces the text of those with its name. A browser does not tell a file's folder. */
+export function withFile(files: TextFile[], file: TextFile): TextFile[] {
+  const isSame = ({ name }: TextFile) => `/${name}`.endsWith(`/${file.name}`);
+  if (!files.some(isSame)) return [...files, file];
+  return files.map((old) => (isSame(old) ? { ...old, source: file.source } : old));
 }
 
 /** What the API shows in place of a secret. Sending it back keeps the secret. */
@@ -57,6 +69,7 @@ export function toInput(field: Field, document: Json): unknown {
   const value = valueAt(document, field.name) ?? field.initial;
   if (field.kind === "switch") return value === true || value === "true";
   if (field.kind === "pairs") return Object.entries(isObject(value) ? value : {});
+  if (field.kind === "files") return value ?? [];
   if (value == null) {
     const first = field.options?.[0];
     return typeof first === "object" ? first.value : (first ?? "");
@@ -66,7 +79,7 @@ export function toInput(field: Field, document: Json): unknown {
 }
 
 function fromInput(field: Field, input: unknown): unknown {
-  if (field.kind === "switch" || input instanceof Blob) return input;
+  if (field.kind === "switch" || field.kind === "files" || input instanceof Blob) return input;
   if (field.kind === "pairs") {
     const pairs = (input as [string, unknown][]).filter(([name]) => name !== "");
     return pairs.length > 0 ? Object.fromEntries(pairs) : undefined;

@@ -1,11 +1,11 @@
 import { Eye } from "lucide-react";
 import { readForUpdate, send, url } from "../../api/client";
 import { useDocument } from "../../api/queries";
-import type { Field } from "../../forms/fields";
+import type { Field, TextFile } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { Add, Delete, Edit, IconCommand } from "../../ui/controls";
-import { Card, CodeBlock, Page, Tags } from "../../ui/layout";
+import { Card, CodeBlock, Mono, Page, Tags } from "../../ui/layout";
 import { openDialog, perform } from "../../ui/overlays";
 import { QueryTable } from "../../ui/Table";
 
@@ -13,6 +13,7 @@ interface Schema {
   name: string;
   type: string;
   source: string;
+  files?: TextFile[];
   description?: string;
 }
 
@@ -28,8 +29,26 @@ const fields = (exists: boolean): Field[] => [
     ],
   },
   { name: "source", label: t("Definition"), kind: "code", required: true },
+  {
+    name: "files",
+    label: t("Imported files"),
+    kind: "files",
+    help: t("The files that a Protobuf or Avro schema imports or refers to, directly or not."),
+  },
   { name: "description", label: t("Description"), wide: true },
 ];
+
+const Sources = ({ of }: { of: Schema }) => (
+  <div className="stack">
+    <CodeBlock>{of.source}</CodeBlock>
+    {of.files?.map(({ name, source }, index) => (
+      <div key={index}>
+        <Mono>{name}</Mono>
+        <CodeBlock>{source}</CodeBlock>
+      </div>
+    ))}
+  </div>
+);
 
 const pathOf = ({ name }: Schema) => url`/schema_registry/${name}`;
 const add = () =>
@@ -65,7 +84,7 @@ export function Schemas() {
                 forViewers
                 label={t("View")}
                 icon={<Eye />}
-                onClick={() => openDialog(row.name, <CodeBlock>{row.source}</CodeBlock>)}
+                onClick={() => openDialog(row.name, <Sources of={row} />)}
               />
               <Edit onClick={() => perform(() => edit(row))} />
               <Delete name={row.name} run={() => send("DELETE", pathOf(row))} />
