@@ -116,7 +116,10 @@ fn list(broker: &Broker, json: bool, out: &mut dyn Write) -> Result<(), CliError
         writeln!(out, "{}", row(&title(tenant), cells))
     })?;
     if header.is_some() && !json {
-        writeln!(out, "There are no tenants.")?;
+        writeln!(
+            out,
+            "There are no tenants, or `tenants.isolate` is not set."
+        )?;
     }
     Ok(())
 }

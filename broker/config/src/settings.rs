@@ -89,6 +89,7 @@ impl Config {
             acl_sees_mountpoint: self.authorization.include_mountpoint,
             streams: self.stream_definitions(),
             tenant_attribute: self.tenants.isolated_by().map(Into::into),
+            tenants: None,
             congestion_threshold: self.alarms.client_congestion.0,
             overload: self.overload_protection.enable.then_some(OverloadSettings {
                 delay_max: self.overload_protection.max_delay.0,

@@ -46,6 +46,8 @@ pub(crate) struct TenantView {
 pub(crate) struct TenantsPage {
     data: Vec<TenantView>,
     meta: PageMeta,
+    /// The setting `tenants.isolate`, without which the list is empty
+    isolated: bool,
 }
 
 /// The settings of a tenant; omitted fields and limits keep their value
@@ -102,14 +104,27 @@ pub(crate) async fn list_tenants(
     broker: BrokerHandle,
     Parameters(query): Parameters<NamesQuery>,
 ) -> Result<Json<TenantsPage>, Problem> {
-    let store = store(&broker)?;
+    if broker.tenants().is_none() {
+        let (_, meta) = page_by_name::<()>(&query, 0, |_, _| Ok(Vec::new()))?;
+        let (data, isolated) = (Vec::new(), false);
+        return Ok(Json(TenantsPage {
+            data,
+            meta,
+            isolated,
+        }));
+    }
+    let (store, isolated) = (store(&broker)?, true);
     let (rows, meta) = page_by_name(&query, store.count(), |after, limit| {
         let names = store.names(after, limit).into_iter();
         Ok(names.map(|name| (name, ())).collect())
     })?;
     let names: Vec<_> = rows.into_iter().map(|(name, ())| name).collect();
     let data = views(&broker, &store, &names).await;
-    Ok(Json(TenantsPage { data, meta }))
+    Ok(Json(TenantsPage {
+        data,
+        meta,
+        isolated,
+    }))
 }
 
 declare!(show_tenant: access = Viewer, scope = Monitoring, cluster = Local, live_fields = &["usage", "effective_limits"], admits_tenants = true);

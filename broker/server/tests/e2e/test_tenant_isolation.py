@@ -25,8 +25,8 @@ USERS = ("acme-1", "globex-1", "nobody", "a/b-1", "+-1", '"a:b-1"')
 
 
 def recipe():
-    guide = (transports.ROOT / "broker/docs/guide/security-reference.md").read_text()
-    return re.search(r"### Tenants\n.*?```hocon\n(.*?)```", guide, re.DOTALL)[1]
+    guide = (transports.ROOT / "broker/docs/guide/tenants.md").read_text()
+    return re.search(r"## Isolate tenants\n.*?```hocon\n(.*?)```", guide, re.DOTALL)[1]
 
 
 @pytest.fixture
