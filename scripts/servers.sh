@@ -4,13 +4,13 @@
 
 # The packages that hold the programs and data of the test servers. Some distributions package promtool separately.
 SERVER_PACKAGES=(
-    mosquitto mosquitto-clients postgresql mariadb-server-core redis-server redis-tools slapd influxdb
+    mosquitto mosquitto-clients postgresql pgbouncer mariadb-server-core redis-server redis-tools slapd influxdb
     clickhouse-server clickhouse-common prometheus promtool nats-server libcoap3-bin nginx libnginx-mod-stream
 )
 
 # The programs that get a wrapper, as patterns below the packages' usr/.
 SERVER_PROGRAMS=(
-    '*bin/mosquitto*' 'lib/postgresql/*/bin/*' sbin/mariadbd 'bin/redis-*' 'sbin/slap*' bin/influxd
+    '*bin/mosquitto*' 'lib/postgresql/*/bin/*' sbin/pgbouncer sbin/mariadbd 'bin/redis-*' 'sbin/slap*' bin/influxd
     '*bin/clickhouse-server' bin/prometheus bin/promtool '*bin/nats-server' 'bin/coap-client*' sbin/nginx
 )
 

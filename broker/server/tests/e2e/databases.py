@@ -165,15 +165,18 @@ class PostgreSql(Server):
 class MySql(Server):
     kind = "mysql"
 
-    def prepare(self):
-        self.tls_port = self.port
-        (self.folder / "data").mkdir()
+    def initialize(self):
         self.base = unpacked.root_of("mariadbd") / "usr"
         name = "mariadb" if (self.base / "share/mariadb/mariadb_system_tables.sql").exists() else "mysql"
         # What mariadb-install-db does, without the programs of other packages that it calls.
         parts = [(self.base / f"share/{name}/{name}_{part}.sql").read_text() for part in ("system_tables", "performance_tables", "system_tables_data")]
         begin = "CREATE DATABASE IF NOT EXISTS mysql;\nUSE mysql;\nSET @auth_root_socket=NULL;\n"
         self.run("mariadbd", "--no-defaults", "--bootstrap", f"--basedir={self.base}", f"--datadir={self.folder}/data", f"--tmpdir={self.folder}", input=begin + "\n".join(parts))
+
+    def prepare(self):
+        self.tls_port = self.port
+        (self.folder / "data").mkdir()
+        self.initialize()
         user = f"CREATE USER skein@'%' IDENTIFIED BY {quoted(SECRET)}" + " REQUIRE X509" * self.strict
         bits = ["CREATE TABLE bit_user (username TEXT, password_hash TEXT, is_superuser BIT(1))", "INSERT INTO bit_user SELECT username, password_hash, is_superuser FROM mqtt_user"]
         self.write("setup.sql", ";\n".join(["CREATE DATABASE IF NOT EXISTS mqtt CHARACTER SET utf8mb4", "USE mqtt", *tables(), *bits, user, "GRANT SELECT ON mqtt.* TO skein@'%'", ""]))
@@ -181,14 +184,17 @@ class MySql(Server):
         self.setup = "setup.sql"
 
     def command(self):
+        return ["mariadbd", "--no-defaults", f"--basedir={self.base}", *self.options()]
+
+    def options(self):
         setup, self.setup = self.setup, "nothing.sql"
-        settings = {"basedir": self.base, "datadir": self.folder / "data", "port": self.port, "bind-address": HOST, "socket": self.folder / "socket", "init-file": self.folder / setup}
+        settings = {"datadir": self.folder / "data", "port": self.port, "bind-address": HOST, "socket": self.folder / "socket", "init-file": self.folder / setup}
         settings |= {"ssl-cert": self.folder / "server.pem", "ssl-key": self.folder / "server.key", "ssl-ca": self.folder / "ca.pem"}
         # Commits are written but not synced: tests kill the server, also right after its set-up.
         settings |= {"innodb-flush-log-at-trx-commit": 2, "skip-name-resolve": 1}
         # A starting server deletes all temporary tables in this directory, including those of other servers.
         settings["tmpdir"] = self.folder
-        return ["mariadbd", "--no-defaults", *(f"--{name}={value}" for name, value in settings.items())]
+        return [f"--{name}={value}" for name, value in settings.items()]
 
     def is_ready(self):
         # It listens before it has run the init file, and sends its greeting only afterwards.
@@ -199,6 +205,33 @@ class MySql(Server):
 
     def place(self, tls):
         return super().place(tls) | {"name": "mqtt"}
+
+
+class OracleMySql(MySql):
+    """MySQL itself, where `MySql` is MariaDB."""
+
+    has_own_certificate = False
+
+    def __init__(self, strict=False):
+        tool = shutil.which("ibd2sdi", path=f"{unpacked.FOLDER.parent}/mysql/bin:{os.environ['PATH']}")
+        if not tool:
+            pytest.skip("there is no MySQL, and was no micromamba to install it with")
+        self.program = shutil.which("mysqld", path=f"{Path(tool).parent}:/usr/sbin")
+        super().__init__(strict)
+
+    def initialize(self):
+        # It may be installed where only this user can look.
+        self.identity = {}
+        self.run(*self.mysqld(), "--initialize-insecure")
+
+    def mysqld(self):
+        settings = {"datadir": self.folder / "data", "tmpdir": self.folder, "user": pwd.getpwuid(os.getuid()).pw_name}
+        settings |= {"innodb-redo-log-capacity": "8M", "innodb-doublewrite": "OFF", "innodb-flush-method": "nosync", "performance-schema": "OFF"}
+        return [self.program, "--no-defaults", "--skip-log-bin", *(f"--{name}={value}" for name, value in settings.items())]
+
+    def command(self):
+        options = [it for it in self.options() if not (self.has_own_certificate and it.startswith("--ssl-"))]
+        return [*self.mysqld(), "--mysqlx=OFF", *options]
 
 
 class Redis(Server):

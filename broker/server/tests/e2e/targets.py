@@ -35,9 +35,12 @@ def answers(port: int, path: str) -> bool:
 
 
 class PostgreSql(databases.PostgreSql):
-    def sql(self, statement: str) -> str:
+    def psql(self) -> list:
         login = f"host={HOST} port={self.port} user=skein dbname=postgres password='{SECRET}' sslmode=disable"
-        command = [self.programs / "psql", "--no-psqlrc", "-qAt", login, "--command", statement]
+        return [self.programs / "psql", "--no-psqlrc", "-qAt", login]
+
+    def sql(self, statement: str) -> str:
+        command = [*self.psql(), "--command", statement]
         ran = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
         assert ran.returncode == 0, ran.stderr
         return ran.stdout
@@ -46,20 +49,48 @@ class PostgreSql(databases.PostgreSql):
         return json.loads(self.sql(f"SELECT coalesce(json_agg(t), '[]') FROM {table} t"))
 
 
+class PgBouncer(Server):
+    """A connection pooler in transaction mode."""
+
+    kind = "pgbouncer"
+
+    def __init__(self, upstream: PostgreSql) -> None:
+        self.upstream = upstream
+        super().__init__()
+
+    def prepare(self) -> None:
+        lines = ["[databases]", f"postgres = host={HOST} port={self.upstream.port}", "[pgbouncer]"]
+        lines += [f"listen_addr = {HOST}", f"listen_port = {self.port}", "unix_socket_dir =", "pool_mode = transaction"]
+        lines += ["auth_type = scram-sha-256", "auth_file = users", "client_tls_sslmode = allow"]
+        lines += ["client_tls_cert_file = server.pem", "client_tls_key_file = server.key"]
+        self.write("pgbouncer.ini", "\n".join([*lines, ""]))
+        self.write("users", f'"skein" "{SECRET}"\n')
+
+    def command(self) -> list[str]:
+        return ["pgbouncer", "pgbouncer.ini"]
+
+
 class MySql(databases.MySql):
     def prepare(self) -> None:
         super().prepare()
         self.write("setup.sql", (self.folder / "setup.sql").read_text() + "GRANT ALL ON mqtt.* TO skein@'%';\n")
 
+    def connect(self) -> pymysql.Connection:
+        login = {"user": "skein", "password": SECRET, "database": "mqtt", "ssl": {"check_hostname": False}}
+        return pymysql.connect(host=HOST, port=self.port, autocommit=True, **login)
+
     def sql(self, statement: str) -> list[dict]:
-        login = {"user": "skein", "password": SECRET, "database": "mqtt", "ssl_disabled": True}
-        with pymysql.connect(host=HOST, port=self.port, autocommit=True, **login) as connection:
+        with self.connect() as connection:
             cursor = connection.cursor(pymysql.cursors.DictCursor)
             cursor.execute(statement)
             return list(cursor.fetchall())
 
     def rows(self, table: str) -> list[dict]:
         return self.sql(f"SELECT * FROM {table}")
+
+
+class OracleMySql(MySql, databases.OracleMySql):
+    pass
 
 
 class Redis(Server):

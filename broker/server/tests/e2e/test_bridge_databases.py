@@ -1,17 +1,24 @@
-"""Actions that write to databases, with the guide's examples and real servers."""
+"""Actions that write to databases, and the contract of all actions, with the guide's examples and real servers."""
 
 import contextlib
+import csv
 import http.server
+import io
 import json
 import queue
+import re
+import subprocess
 import threading
 import urllib.parse
 
 import pytest
 
 import targets
-from broker import HOST
+import wire
+from bridges import ok
+from broker import HOST, until
 from databases import SECRET
+from kafka import Kafka
 from targets import HOSTILE, Bridge, example, one_batch, trust
 
 pytestmark = pytest.mark.skein
@@ -21,6 +28,8 @@ class Database:
     """One type of action and its server. Its table is `readings`."""
 
     address_key, password_key, database = "server", "password", "mqtt"
+    # Whether it refuses text as a temperature, and whether `rows` are in the order of arrival.
+    refuses_text = keeps_order = True
 
     def __init__(self) -> None:
         self.server = self.server_type()
@@ -41,6 +50,10 @@ class Database:
     def rows(self) -> list[dict]:
         return self.server.rows("readings")
 
+    def text_note(self) -> dict:
+        """The settings of an action that stores a note of any type as text."""
+        return {}
+
     def readings(self) -> list[tuple]:
         return sorted((float(row["temp"]), row["clientid"], row["note"]) for row in self.rows())
 
@@ -51,19 +64,52 @@ class Database:
 class PostgreSql(Database):
     kind, heading, server_type = "pgsql", "PostgreSQL and TimescaleDB", targets.PostgreSql
     denied, missing = 'password authentication failed for user "skein"', 'relation "readings" does not exist'
+    blocked_query = "SELECT ${username} AS password_hash FROM pg_sleep(600)"
 
     def settings(self, tls: bool = False) -> dict:
         return super().settings(tls) | {"database": "postgres"}
+
+    @contextlib.contextmanager
+    def blocked(self):
+        """No temperature of 1 can be written. Yields a function for the IDs of the requests that wait."""
+        self.server.sql("CREATE UNIQUE INDEX ON readings (temp)")
+        waiting = "SELECT pid FROM pg_stat_activity WHERE wait_event_type = 'Lock' OR wait_event = 'PgSleep'"
+        with subprocess.Popen(self.server.psql(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as psql:
+            print("BEGIN; INSERT INTO readings (temp) VALUES (1) RETURNING 1;", file=psql.stdin, flush=True)
+            psql.stdout.readline()
+            yield lambda: set(self.server.sql(waiting).split())
 
 
 class MySql(Database):
     kind, heading, server_type = "mysql", "MySQL", targets.MySql
     denied, missing = "Access denied for user 'skein'", "Table 'mqtt.readings' doesn't exist"
+    blocked_query = (
+        "SELECT clientid AS username, note AS password_hash FROM readings WHERE clientid = ${username} FOR UPDATE"
+    )
+
+    @contextlib.contextmanager
+    def blocked(self):
+        self.server.sql("CREATE UNIQUE INDEX temps ON readings (temp)")
+        waiting = "SELECT ID FROM information_schema.PROCESSLIST WHERE INFO LIKE '%readings%' AND ID != CONNECTION_ID()"
+        with self.server.connect() as connection:
+            for statement in ("BEGIN", "INSERT INTO readings (temp) VALUES (1)"):
+                connection.cursor().execute(statement)
+            yield lambda: {row["ID"] for row in self.server.sql(waiting)}
+
+
+class OracleMySql(MySql):
+    server_type = targets.OracleMySql
 
 
 class ClickHouse(Database):
     kind, heading, server_type, address_key = "clickhouse", "ClickHouse", targets.ClickHouse, "url"
     denied, missing = "Wrong password for user skein", "Table mqtt.readings doesn't exist"
+    keeps_order = False
+
+    def text_note(self) -> dict:
+        return {
+            "parameters.sql": "INSERT INTO readings (clientid, temp, note) VALUES (${clientid}, ${temp}, '${note}')"
+        }
 
     def drop(self) -> None:
         self.server.sql("DROP TABLE IF EXISTS mqtt.readings")
@@ -72,6 +118,10 @@ class ClickHouse(Database):
 class InfluxDb(Database):
     kind, heading, server_type, password_key = "influxdb", "InfluxDB", targets.InfluxDb, "parameters.password"
     denied, missing = "authorization failed", "database not found"
+    keeps_order = False
+
+    def text_note(self) -> dict:
+        return {"parameters.write_syntax": 'readings,clientid=${clientid} temp=${temp},note="${note}"'}
 
     def drop(self) -> None:
         self.server.query("DROP DATABASE mqtt")
@@ -94,6 +144,15 @@ class MongoDb(Database):
                 "readings", validator={"temp": {"$type": "number"}, "time": {"$type": "date"}}
             )
 
+    @contextlib.contextmanager
+    def blocked(self):
+        with self.server.admin() as client:
+            client.admin.command("fsync", lock=True)
+            try:
+                yield lambda: {it["opid"] for it in client.admin.command("currentOp", op="insert")["inprog"]}
+            finally:
+                client.admin.command("fsyncUnlock")
+
 
 class Redis(Database):
     kind, heading, server_type = "redis", "Redis", targets.Redis
@@ -109,16 +168,50 @@ class Redis(Database):
     def create(self) -> None:
         """The first command creates the stream."""
 
+    def text_note(self) -> dict:
+        fields = ["clientid", "${clientid}", "temp", "${temp}", "note", "${note}"]
+        return {"parameters.command_template": ["XADD", "readings", "MAXLEN", "1000${temp}", "*", *fields]}
+
+    @contextlib.contextmanager
+    def blocked(self):
+        self.server.tell("CLIENT", "PAUSE", 600_000, "WRITE")
+        try:
+            yield lambda: set(
+                re.findall(r"^id=(\d+) .* flags=b ", self.server.tell("CLIENT", "LIST", form="--raw"), re.MULTILINE)
+            )
+        finally:
+            self.server.tell("CLIENT", "UNPAUSE")
+
     def rows(self) -> list[dict]:
         entries = self.server.tell("XRANGE", "readings", "-", "+")
         return [dict(zip(fields[::2], fields[1::2], strict=True)) for _, fields in entries]
 
 
-ALL = (PostgreSql, MySql, ClickHouse, InfluxDb, MongoDb, Redis)
+class S3(Database):
+    kind, heading, server_type, refuses_text = "s3", "S3", targets.Minio, False
+
+    def settings(self) -> dict:
+        return {"host": HOST, "port": self.server.port, "secret_access_key": SECRET}
+
+    def text_note(self) -> dict:
+        return {"parameters.aggregation": {"time_interval": "200ms", "max_records": 8}}
+
+    def drop(self) -> None:
+        """Only one test uses it."""
+
+    def create(self) -> None:
+        self.server.signed("PUT", "/readings")
+
+    def rows(self) -> list[dict]:
+        objects = sorted(self.server.objects("readings").items(), key=lambda it: int(re.findall(r"_(\d+)", it[0])[-1]))
+        return [row for _, content in objects for row in csv.DictReader(io.StringIO(content.decode(), newline=""))]
+
+
+ALL = (PostgreSql, MySql, OracleMySql, ClickHouse, InfluxDb, MongoDb, Redis)
 
 
 def each(*types: type[Database]):
-    return pytest.mark.parametrize("database", types, ids=[it.kind for it in types], indirect=True)
+    return pytest.mark.parametrize("database", types, ids=[it.__name__.lower() for it in types], indirect=True)
 
 
 @pytest.fixture(scope="module")
@@ -150,12 +243,220 @@ def test_rows_arrive_and_hostile_text_stays_data(database, start):
     assert database.readings() == [(temp, name, note) for temp, note in enumerate(HOSTILE)]
 
 
-@each(PostgreSql, MySql, ClickHouse, InfluxDb, MongoDb)
+@each(PostgreSql, MySql, OracleMySql, ClickHouse, InfluxDb, MongoDb)
 def test_a_rejected_row_does_not_take_its_batch_along(database, start):
     bridge = database.bridge(start, action=one_batch(7))
     bridge.publish([1, 2.5, 3, "hot", 5, 6, 7])
     bridge.finishes(6, failed=1)
     assert database.temps() == [1, 2.5, 3, 5, 6, 7]
+
+
+# Each type is followed by strings that a conversion to it would change.
+MIXED = [5, "007", 2.5, "12345678901234567890", True, "1.10", {"a": [1]}, "12e4", [1, "x"], "温度", 2**63, "true"]
+
+
+def assert_no_message_harms_another(bridge: Bridge, rows, refuses_text: bool = True, keeps_order: bool = True) -> None:
+    """Three clients send notes of all types, first alone and then in shared batches, which also have a bad temperature."""
+    clients, sent = {name: bridge.broker.client(name) for name in "abc"}, []
+
+    def publish(name: str, temp: object, note: object) -> None:
+        clients[name].publish("sensors/1", json.dumps({"temp": temp, "note": note}), 1)
+        if temp != "hot":
+            sent.append((temp, name, note))
+
+    for temp, note in enumerate(MIXED):
+        publish("abc"[temp % 3], temp, note)
+        bridge.finishes(temp + 1)
+    # The rules' outputs accumulate while the connector is disabled.
+    ok(bridge.broker, "PUT", f"/connectors/{bridge.kind}:main/enable/false")
+    for temp in range(len(MIXED), 100):
+        publish("abc"[temp % 3], temp, MIXED[temp * 5 // 2 % len(MIXED)])
+        if temp == 40 and refuses_text:
+            publish("a", "hot", 1)
+    ok(bridge.broker, "PUT", f"/connectors/{bridge.kind}:main/enable/true")
+    bridge.finishes(len(sent), failed=int(refuses_text))
+    stored = [(float(row["temp"]), row["clientid"], row["note"]) for row in rows()]
+    # MySQL's boolean is a number.
+    true = "1" if bridge.kind == "mysql" else "true"
+    texts = [
+        (*key, it if isinstance(it, str) else true if it is True else json.dumps(it, separators=",:"))
+        for *key, it in sent
+    ]
+    assert sorted(stored) == texts
+    for name in clients if keeps_order else ():
+        assert [it for it in stored if it[1] == name] == [it for it in texts if it[1] == name]
+
+
+@each(*ALL, S3)
+def test_no_message_harms_another(database, start):
+    bridge = database.bridge(start, action=database.text_note())
+    assert_no_message_harms_another(bridge, database.rows, database.refuses_text, database.keeps_order)
+
+
+def json_bridge(start, kind: str, connector: dict, key: str, parameters: dict) -> Bridge:
+    """An action that sends a JSON object with the note as text, which is the parameter `key`."""
+    text = f"""actions.{kind}.readings.connector = main
+rule_engine.rules.readings.sql = "SELECT clientid, payload.temp AS temp, payload.note AS note FROM \\"sensors/#\\""
+rule_engine.rules.readings.actions = ["{kind}:readings"]
+"""
+    return Bridge(start, text, kind, connector, {f"parameters.{key}": "${.}", "parameters": parameters})
+
+
+def with_text_note(body: bytes) -> dict:
+    row = json.loads(body)
+    return row | {"note": row["note"] if isinstance(row["note"], str) else json.dumps(row["note"], separators=",:")}
+
+
+def test_no_message_harms_another_over_http(start):
+    rows = []
+
+    def answer(_, body):
+        if b'"hot"' in body:
+            return 400, b""
+        rows.extend(map(with_text_note, body.splitlines()))
+        return 200, b""
+
+    with stand_in(answer) as address:
+        bridge = json_bridge(start, "http", {"url": f"http://{address}"}, "body", {"batch_format": "lines"})
+        assert_no_message_harms_another(bridge, lambda: rows)
+
+
+@pytest.fixture
+def kafka():
+    cluster = Kafka()
+    yield cluster
+    cluster.remove()
+
+
+def test_no_message_harms_another_in_kafka(kafka, start):
+    kafka.create("readings", config={"message.timestamp.type": "LogAppendTime"})
+    parameters = {"topic": "readings", "message": {"timestamp": "${temp}"}}
+    bridge = json_bridge(start, "kafka_producer", {"bootstrap_hosts": kafka.hosts()}, "message.value", parameters)
+    assert_no_message_harms_another(bridge, lambda: [with_text_note(it.value()) for it in kafka.records("readings")])
+
+
+def test_no_message_harms_another_over_mqtt(start, tmp_path):
+    (tmp_path / "acl").write_text("deny all publish temp/hot\nallow all publish,subscribe #\n")
+    remote = start({"authorization.sources": [{"path": str(tmp_path / "acl")}]})
+    remote.expect_log("denied")
+    subscriber = remote.client("subscriber")
+    subscriber.subscribe(("temp/+", 0))
+    bridge = json_bridge(
+        start, "mqtt", {"server": f"{HOST}:{remote.port}", "proto_ver": "v5"}, "payload", {"topic": "temp/${temp}"}
+    )
+    assert_no_message_harms_another(bridge, lambda: map(with_text_note, subscriber.payloads(100)))
+
+
+@each(OracleMySql, MySql)
+def test_a_number_changes_no_text_in_another_character_set_or_in_json(database, start):
+    database.drop()
+    database.server.sql("CREATE TABLE readings (temp text CHARSET gbk, note json)")
+    action = one_batch(2) | {"parameters.sql": "INSERT INTO readings VALUES (${temp}, ${note})"}
+    bridge = database.bridge(start, action=action)
+    temps, notes = [5, "温度", "007", 2.5, "温度", "007"], [{"a": n} for n in range(6)]
+    bridge.publish(temps, notes)
+    bridge.finishes(6)
+    assert [(row["temp"], json.loads(row["note"])) for row in database.rows()] == list(
+        zip(map(str, temps), notes, strict=True)
+    )
+
+
+@each(PostgreSql)
+def test_a_json_array_fills_an_array_column(database, start):
+    database.drop()
+    database.server.sql("CREATE TABLE readings (temp float8[], texts text[], documents jsonb[], document jsonb)")
+    action = one_batch(4) | {"parameters.sql": "INSERT INTO readings VALUES (${temp}, ${note}, ${note}, ${note})"}
+    bridge, texts = database.bridge(start, action=action), [*HOSTILE, "NULL", "", None]
+    bridge.publish([[1.5, None, 3], ["hot"], [[1, 2], [3, 4]], "{5}"], [texts, [], [], [{"a": 1}]])
+    bridge.finishes(3, failed=1)
+    assert [list(row.values()) for row in database.rows()] == [
+        [[1.5, None, 3], texts, texts, texts],
+        [[[1, 2], [3, 4]], [], [], []],
+        [[5], ['{"a":1}'], [{"a": 1}], [{"a": 1}]],
+    ]
+
+
+def assert_a_write_that_is_given_up_ends(database: Database, start, connector: dict) -> None:
+    bridge = database.bridge(start, connector, {"resource_opts.request_timeout": "500ms"}).connected()
+    with database.blocked() as waiting:
+        bridge.publish([1])
+        first = until(waiting, "the request waits", 30)
+        until(lambda: (now := waiting()) and not now & first, "its retry has replaced it", 30)
+        ok(bridge.broker, "PUT", f"/connectors/{bridge.kind}:main/enable/false")
+        until(lambda: not waiting(), "no request is left", 30)
+    assert database.rows() == []
+
+
+@each(PostgreSql, MySql, OracleMySql, MongoDb, Redis)
+def test_a_write_that_is_given_up_ends_on_the_server(database, start):
+    assert_a_write_that_is_given_up_ends(database, start, {})
+
+
+@each(PostgreSql)
+@pytest.mark.parametrize("tls", [False, True])
+def test_a_write_that_is_given_up_ends_behind_pgbouncer(database, start, tls):
+    pooler = targets.PgBouncer(database.server)
+    try:
+        connector = {"server": f"localhost:{pooler.port}", "pool_size": 1} | (trust() if tls else {})
+        assert_a_write_that_is_given_up_ends(database, start, connector)
+    finally:
+        pooler.remove()
+
+
+@each(PostgreSql, MySql, OracleMySql)
+def test_a_login_query_that_is_given_up_ends_on_the_server(database, start):
+    authenticator = database.server.authenticator(query=database.blocked_query) | {"questions": {"timeout": "2s"}}
+    broker = start({"authentication": [authenticator]})
+    broker.expect_log("A backend does not answer")
+
+    def blocks() -> bool:
+        """A busy machine can spend the timeout on connecting."""
+        broker.dial().send(wire.connect(wire.V5, "c", user="alice", password=b"x"))
+        return bool(waiting())
+
+    with database.blocked() as waiting:
+        until(blocks, "a query waits", 60, pause=0.5)
+        until(lambda: not waiting(), "no query is left", 30)
+
+
+def test_clickhouse_is_told_to_kill_an_insert_that_is_given_up(start):
+    inserts, kills, is_killed = [], [], threading.Event()
+
+    def answer(query, body):
+        if query["query"].startswith("KILL"):
+            kills.append(query["query"])
+            is_killed.set()
+        elif body:
+            inserts.append(query["query_id"])
+            is_killed.wait(30)
+        return 200, b""
+
+    with stand_in(answer) as address:
+        action = {"resource_opts.request_timeout": "1s"}
+        bridge = Bridge(start, example("ClickHouse"), "clickhouse", {"url": address, "password": ""}, action)
+        bridge.publish([1])
+        bridge.finishes(1)
+    assert kills[0] == f"KILL QUERY WHERE query_id = '{inserts[0]}' SYNC"
+
+
+@each(OracleMySql)
+def test_the_certificate_that_mysql_generates_is_verified_by_its_ca(database, start):
+    server = database.server
+    own = database.settings(tls=True) | {"ssl.cacertfile": str(server.folder / "data/ca.pem")}
+    server.stop()
+    server.has_own_certificate = True
+    try:
+        server.start()
+        bridge = database.bridge(start, own)
+        bridge.publish([1])
+        bridge.reports("certificate", "connectors")
+        bridge.restart(database.settings(tls=True) | {"verify_hostname": False})
+        bridge.reports("certificate", "connectors")
+        bridge.restart(own | {"verify_hostname": False})
+        bridge.finishes(1)
+    finally:
+        server.stop()
+        server.has_own_certificate = False
 
 
 @each(Redis)
@@ -202,7 +503,7 @@ def test_an_outage_loses_nothing(database, start):
     assert database.temps() == list(range(300))
 
 
-@each(PostgreSql, MySql, MongoDb, Redis)
+@each(PostgreSql, MySql, OracleMySql, MongoDb, Redis)
 def test_tls_verifies_the_server(database, start):
     bridge = database.bridge(start, database.settings(tls=True) | {"ssl.cacertfile": None})
     bridge.publish([1])
@@ -212,7 +513,7 @@ def test_tls_verifies_the_server(database, start):
     assert database.temps() == [1]
 
 
-@each(PostgreSql, MySql)
+@each(PostgreSql, MySql, OracleMySql)
 def test_another_statement_runs_in_order_in_one_transaction(database, start):
     database.server.sql("INSERT INTO readings (clientid, temp, note) VALUES ('c1', 0, '')")
     update = {
@@ -224,7 +525,7 @@ def test_another_statement_runs_in_order_in_one_transaction(database, start):
     assert database.readings() == [(4, "c1", "xxx")]
 
 
-@each(PostgreSql, MySql)
+@each(PostgreSql, MySql, OracleMySql)
 def test_a_binary_payload_arrives_unchanged(database, start):
     is_postgresql, payloads = isinstance(database, PostgreSql), [b"\x00\xff'", b"\\x41"]
     database.drop()

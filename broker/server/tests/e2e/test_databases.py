@@ -3,6 +3,7 @@
 import datetime
 import os
 import signal
+import socket
 import time
 
 import pytest
@@ -15,7 +16,7 @@ import transports
 import wire
 from bridges import ok
 from broker import HOST, until
-from databases import KINDS, PASSWORDS, SECRET, MongoMember, MySql, hashed
+from databases import KINDS, PASSWORDS, SECRET, MongoMember, MySql, OracleMySql, hashed
 from test_fleet_login import at_once, hashes, slow_hash
 from test_prefilled_forms import assert_serves_alice, save_form
 
@@ -48,6 +49,7 @@ NAMES = [
     "$1",
     "?",
 ]
+SERVERS = KINDS | {"oracle_mysql": OracleMySql}
 
 
 @pytest.fixture(scope="module")
@@ -57,7 +59,7 @@ def running():
 
     def one(kind):
         if kind not in servers:
-            servers[kind] = KINDS[kind]()
+            servers[kind] = SERVERS[kind]()
         return servers[kind]
 
     yield one
@@ -65,7 +67,7 @@ def running():
         server.remove()
 
 
-@pytest.fixture(params=list(KINDS))
+@pytest.fixture(params=list(SERVERS))
 def server(request, running):
     return running(request.param)
 
@@ -400,6 +402,25 @@ def test_mongodb_uses_an_index_with_the_simple_collation(start, running):
         assert code(start({"authentication": [server.authenticator()]}), "alice") == 0
         uses = {index["name"]: index["accesses"]["ops"] for index in client.mqtt.mqtt_user.aggregate([{"$indexStats": {}}])}
     assert uses["exact"] >= 1
+
+
+@pytest.mark.parametrize("kind", ["http", "ldap", "redis"])
+def test_a_request_that_times_out_is_ended_by_closing_its_connection(start, kind):
+    with socket.create_server((HOST, 0)) as silent:
+        address = f"{HOST}:{silent.getsockname()[1]}"
+        place = {
+            "http": {"request": {"url": f"http://{address}/"}},
+            "ldap": {"ldap": {"url": f"ldap://{address}", "base_dn": "dc=example"}},
+            "redis": {"database": {"server": address}},
+        }
+        broker = start({"authentication": [{"backend": kind, "questions": {"timeout": "300ms"}} | place[kind]]})
+        broker.expect_log("A backend does not answer")
+        assert code(broker, "alice") == SERVER_UNAVAILABLE
+        silent.settimeout(30)
+        stream, _ = silent.accept()
+        stream.settimeout(30)
+        with stream, stream.makefile("rb") as sent:
+            assert sent.read(), "a request, and then the end"
 
 
 def test_mongodb_recovers_after_it_hung(start, running):

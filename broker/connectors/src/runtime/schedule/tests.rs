@@ -168,6 +168,23 @@ fn a_bad_message_fails_alone_wherever_it_is_and_whatever_its_error_code() {
 }
 
 #[test]
+fn a_rejected_message_is_found_in_a_logarithmic_number_of_requests() {
+    let keys: [fn(usize) -> u64; 3] = [|_| 0, |it| it as u64 % 12, |it| it as u64];
+    for (key, size) in keys.into_iter().flat_map(|it| [(it, 64_usize), (it, 8192)]) {
+        for bad in [0, 1, size / 3, size / 2, size - 1] {
+            let mut lane = Lane::new(size, size);
+            lane.key = key;
+            lane.run(MINUTE, failing(rejected(), |it| it == bad));
+            lane.assert_ordered();
+            assert_eq!(lane.rejected, [bad]);
+            assert_eq!(lane.confirmed.len(), size - 1);
+            let requests = lane.requests.len();
+            assert!(requests <= 2 * size.ilog2() as usize + 6, "{requests}");
+        }
+    }
+}
+
+#[test]
 fn a_rejected_message_costs_no_pause() {
     let mut lane = Lane::new(100, 1000);
     lane.run(MINUTE, failing(rejected(), |it| it % 10 == 3));

@@ -61,6 +61,7 @@ const tls = () => ({
   "ssl.keyfile": t("Private key"),
   "ssl.verify": t("Server verification"),
   "ssl.server_name_indication": t("Server name (SNI)"),
+  verify_hostname: t("Verify the host name"),
 });
 
 const will = () => ({
