@@ -50,7 +50,7 @@ async fn meter(shared: Arc<Shared>, store: Arc<TenantStore>) {
     let mut stored_at = Instant::now();
     loop {
         let started = Instant::now();
-        join_all(shared.shard_ids().map(|shard| pass(&shared, shard))).await;
+        join_all(shared.shard_ids().map(|id| pass(&shared, id))).await;
         let pause = (started.elapsed() * PAUSE_FACTOR).clamp(INTERVAL, STORE_INTERVAL);
         // Other nodes list a tenant once its totals reach them.
         if store.list_new() || stored_at.elapsed() >= STORE_INTERVAL {
@@ -62,11 +62,10 @@ async fn meter(shared: Arc<Shared>, store: Arc<TenantStore>) {
 }
 
 /// Visits a shard's sessions. If it does not answer, the next pass counts the rest.
-async fn pass(shared: &Shared, shard: ShardId) {
+async fn pass(shared: &Shared, id: ShardId) {
     let mut next = Some(0);
     while let Some(query) = next.map(AdminQuery::MeterTenants) {
-        let Some(AdminReply::Metered(rest)) = shared.dispatcher.query_shard(shard, query).await
-        else {
+        let Some(AdminReply::Metered(rest)) = shared.dispatcher.query_shard(id, query).await else {
             return;
         };
         next = rest;

@@ -115,6 +115,7 @@ CORE = (
     "test_subscriptions.py::test_suback_has_a_code_for_each_filter[v5]",
     "test_subscriptions.py::test_subscription_identifier[268435455]",
     "test_tenant_isolation.py::test_messages_of_every_kind_stay_in_their_tenant",
+    "test_tenant_usage.py::test_limits_apply_at_once_and_totals_survive_restarts",
     "test_tls.py::test_resumption[-tls1_3]",
     "test_tls.py::test_revoked_certificates",
     "test_tls_defaults.py::test_a_ca_file_turns_tls_on",

@@ -22,6 +22,7 @@ export const HELP: Record<string, string> = {
   "/authorization": "dashboard.md#add-the-first-acl-rules",
   "/acl": "security.md#acl-rules",
   "/bans": "security.md#bans",
+  "/tenants": "tenants.md",
   "/flows": "dashboard.md#flows",
   "/flows/designer": "dashboard.md#flows",
   "/rules": "rules.md",

@@ -40,6 +40,7 @@ export const routes: Pages = {
     "/authorization": "Authorization",
     "/acl": "AclRules",
     "/bans": "Bans",
+    "/tenants": "Tenants",
   }),
   ...section(() => import("../pages/integration"), {
     "/flows": "Flows",
@@ -105,6 +106,7 @@ export const menu = () => [
       "/authorization": t("Authorization"),
       "/acl": t("ACL rules"),
       "/bans": t("Bans"),
+      "/tenants": t("Tenants"),
     },
   },
   {

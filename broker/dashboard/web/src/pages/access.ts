@@ -3,3 +3,4 @@ export { Users } from "./access/Users";
 export { Authorization } from "./access/Authorization";
 export { AclRules } from "./access/AclRules";
 export { Bans } from "./access/Bans";
+export { Tenants } from "./access/Tenants";

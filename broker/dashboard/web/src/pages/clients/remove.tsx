@@ -17,10 +17,8 @@ interface Inputs {
   ban_unknown?: boolean;
 }
 
-function Preview(report: Report) {
+export function RemovalCounts({ report, more = [] }: { report: Report; more?: [string, string][] }) {
   return (
-    <>
-      <p>{t("This cannot be undone. The IDs stay banned, so their certificates are refused.")}</p>
       <Facts
         items={[
           [t("Devices"), count(report.devices)],
@@ -31,8 +29,17 @@ function Preview(report: Report) {
           [t("Delayed messages"), count(report.delayed_messages)],
           [t("ACL rules"), count(report.acl_rules)],
           [t("Retained messages"), count(report.retained_messages)],
+          ...more,
         ]}
       />
+);
+}
+
+function Preview(report: Report) {
+  return (
+    <>
+      <p>{t("This cannot be undone. The IDs stay banned, so their certificates are refused.")}</p>
+      <RemovalCounts report={report} />
       <p className="mono">{[...report.names, ...(report.devices > report.names.length ? ["…"] : [])].join(", ")}</p>
       {report.unknown.length > 0 && (
         <Banner tone="warn">

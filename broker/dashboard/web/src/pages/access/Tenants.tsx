@@ -1,0 +1,165 @@
+import { Eye, Trash2 } from "lucide-react";
+import { Link } from "react-router";
+import { api, ApiError, ifMatch, send, url, type Schemas } from "../../api/client";
+import { SLOW, useGet } from "../../api/queries";
+import { manualLink } from "../../app/help";
+import { FieldError } from "../../forms/fields";
+import { openForm } from "../../forms/Form";
+import { t } from "../../locale/translate";
+import { Add, Edit, IconCommand } from "../../ui/controls";
+import { bytes, count } from "../../ui/format";
+import { Card, Facts, Page, Status, Tags } from "../../ui/layout";
+import { approve, openDialog, perform } from "../../ui/overlays";
+import { usePaging } from "../../ui/paging";
+import { QueryTable } from "../../ui/Table";
+import { RemovalCounts } from "../clients/remove";
+
+type Tenant = Schemas["TenantView"];
+type Usage = Schemas["TenantUsage"];
+
+/** The usual limits of a plan, and then those under "Advanced". */
+const LIMITS = ["max_connections", "max_sessions", "messages_rate", "bytes_rate", "max_retained_messages", "max_delayed_messages"];
+const OTHER_LIMITS = [
+  ["max_subscriptions", "max_waiting_bytes", "max_retained_bytes", "max_conn_rate", "max_conn_burst"],
+  ["messages_burst", "bytes_burst", "subscribes_rate", "subscribes_burst"],
+  ["delivery_messages_rate", "delivery_messages_burst", "delivery_bytes_rate", "delivery_bytes_burst"],
+].flat();
+
+const read = (name: string) => send<Tenant>("GET", url`/tenants/${name}`);
+
+const refusals = (usage: Usage) => usage.connections_refused + usage.subscriptions_refused + usage.messages_refused;
+
+function UsageFacts({ usage }: { usage: Usage }) {
+  return (
+    <Facts
+      items={[
+        [t("Connections"), count(usage.connections)],
+        [t("Sessions"), count(usage.sessions)],
+        [t("Subscriptions"), count(usage.subscriptions)],
+        [t("Queued bytes"), bytes(usage.queued_bytes)],
+        [t("Retained messages"), `${count(usage.retained_messages)} (${bytes(usage.retained_bytes)})`],
+        [t("Delayed messages"), count(usage.delayed_messages)],
+        [t("Messages in"), `${count(usage.messages_received)} (${bytes(usage.bytes_received)})`],
+        [t("Messages out"), `${count(usage.messages_sent)} (${bytes(usage.bytes_sent)})`],
+        [t("Refused connections"), count(usage.connections_refused)],
+        [t("Refused subscriptions"), count(usage.subscriptions_refused)],
+        [t("Refused messages"), count(usage.messages_refused)],
+      ]}
+    />
+  );
+}
+
+async function show(name: string) {
+  const { usage, effective_limits } = await read(name);
+  const limits = Object.entries(effective_limits ?? {}).map(([key, value]) => `${key} = ${value}`);
+  openDialog(
+    name,
+    <>
+      <UsageFacts usage={usage} />
+      <Tags items={limits} />
+    </>,
+  );
+}
+
+async function exists(name: string) {
+  try {
+    return !!(await read(name));
+  } catch (error) {
+    if (error instanceof ApiError && error.status === 404) return false;
+    throw error;
+  }
+}
+
+function edit(tenant?: Tenant) {
+  const keys = [...LIMITS, ...OTHER_LIMITS];
+  openForm<{ name: string; description?: string; limits?: Record<string, string> }>(tenant?.name ?? t("Add tenant"), {
+    intro: t("An empty limit has the default of the section tenants. Write rates as 100/s, and sizes as 10MB."),
+    initial: tenant && { name: tenant.name, description: tenant.description, limits: tenant.limits },
+    fields: [
+      { name: "name", label: t("Name"), required: true, fixed: !!tenant },
+      { name: "description", label: t("Description") },
+      ...keys.map((key) => ({
+        name: `limits.${key}`,
+        label: key,
+        advanced: !LIMITS.includes(key),
+        placeholder: tenant?.limits[key] ? undefined : tenant?.effective_limits?.[key],
+      })),
+    ],
+    submit: async ({ name, description = "", limits = {} }) => {
+      if (!tenant && (await exists(name))) throw new FieldError("name", t("This tenant exists already."));
+      const body = { description, limits: Object.fromEntries(keys.map((key) => [key, limits[key] ?? null])) };
+      await send("PUT", url`/tenants/${name}`, body, ifMatch(tenant));
+    },
+  });
+}
+
+async function remove(name: string) {
+  const preview = await send<Schemas["RemovedTenant"]>("DELETE", url`/tenants/${name}?dry_run=true`);
+  const { messages_received, messages_sent, bytes_received, bytes_sent } = preview.usage;
+  await approve(
+    t("Remove"),
+    <>
+      <p>{t("Remove {name} with all of this? It cannot be undone, and its clients are refused.", { name })}</p>
+      <RemovalCounts
+        report={preview.removed}
+        more={[
+          [t("API keys"), count(preview.api_keys)],
+          [t("Messages in"), `${count(messages_received)} (${bytes(bytes_received)})`],
+          [t("Messages out"), `${count(messages_sent)} (${bytes(bytes_sent)})`],
+        ]}
+      />
+    </>,
+  );
+  await api.DELETE("/tenants/{name}", { params: { path: { name } } });
+}
+
+export function Tenants() {
+  const { byCursor, pager } = usePaging();
+  const tenants = useGet("/tenants", { query: byCursor }, { every: SLOW, keep: true });
+  const isolated = tenants.data?.isolated;
+  return (
+    <Page
+      title={t("Tenants")}
+      about={t("Customers with their own client IDs, topics and limits. Usage is summed over all nodes.")}
+      actions={isolated && <Add label={t("Add tenant")} onClick={() => edit()} />}
+    >
+      {isolated === false && (
+        <p>
+          {t("Tenants are not isolated.")} <Link to={manualLink("guide/tenants.md")}>{t("Set up tenants.")}</Link>
+        </p>
+      )}
+      <Card flush>
+        <QueryTable
+          query={tenants}
+          empty={t("No tenants.")}
+          columns={[
+            [
+              t("Tenant"),
+              ({ name, removing }) => (
+                <>
+                  {name} {removing && <Status tone="bad">{t("Removal incomplete")}</Status>}
+                </>
+              ),
+            ],
+            [t("Description"), (row) => row.description, "wrap"],
+            [t("Connections"), ({ usage }) => count(usage.connections)],
+            [t("Sessions"), ({ usage }) => count(usage.sessions)],
+            [t("Messages in"), ({ usage }) => count(usage.messages_received)],
+            [t("Messages out"), ({ usage }) => count(usage.messages_sent)],
+            [t("Bytes"), ({ usage }) => bytes(usage.bytes_received + usage.bytes_sent)],
+            [t("Queued bytes"), ({ usage }) => bytes(usage.queued_bytes)],
+            [t("Refusals"), ({ usage }) => count(refusals(usage))],
+          ]}
+          controls={({ name }) => (
+            <>
+              <IconCommand forViewers label={t("Details")} icon={<Eye />} onClick={() => perform(() => show(name))} />
+              <Edit onClick={() => perform(() => read(name).then(edit))} />
+              <IconCommand label={t("Remove")} icon={<Trash2 />} onClick={() => perform(() => remove(name), t("Done"))} />
+            </>
+          )}
+        />
+        {pager(tenants)}
+      </Card>
+    </Page>
+  );
+}
