@@ -160,7 +160,7 @@ async fn send(broker: &Broker, pair: &str, request: &str) -> TcpStream {
 async fn changes(broker: &Broker, count: u64) -> Value {
     let mut changes = Value::Null;
     for _ in 0..500 {
-        changes = broker.get("/audit").await;
+        changes = broker.get("/audit?kind=change").await;
         if changes["meta"]["count"] == count {
             break;
         }
@@ -222,7 +222,7 @@ async fn changes_are_audited_with_their_caller() {
     );
     assert_eq!(changes["data"][0]["source_ip"], "127.0.0.1");
     let ada = broker
-        .get("/audit?source=ada&operation_result=success")
+        .get("/audit?kind=change&source=ada&operation_result=success")
         .await;
     assert_eq!(
         (&ada["meta"]["count"], &ada["data"][0]["source"]),
@@ -276,7 +276,7 @@ async fn viewers_cannot_evict_audited_changes() {
     }
     let mut tried = 0;
     for _ in 0..500 {
-        tried = broker.get("/audit?source=vic").await["meta"]["count"]
+        tried = broker.get("/audit?source=vic&limit=2000").await["meta"]["count"]
             .as_u64()
             .unwrap();
         // The oldest entries are dropped, leaving at most a megabyte.

@@ -235,18 +235,17 @@ test("ACL explanations and errors are in Chinese, and an error stays at its fiel
   await expect(page.getByRole("dialog")).toContainText(/必须是.*字节数.*big/);
 });
 
-test("the audit log shows another node's denials, and an error if that node is down", async ({ page, brokers }) => {
+test("the audit log shows another node's denials, also when that node is down", async ({ page, brokers }) => {
   const [first, second] = [brokers(), brokers()];
   await startCluster([first, second]);
   await second.api("POST", "/banned", { as: "clientid", who: "meter" });
   await expect(second.connect({ clientId: "meter" })).rejects.toThrow();
   await expect.poll(async () => (await second.api("GET", "/audit?kind=denial")).data.length).toBe(1);
-  await open(page, first, "/audit?tab=denial");
-  await expect(page.getByText("No entries.")).toBeVisible();
-  await field(page, "This node").selectOption("n1");
-  await expect(page.getByRole("row", { name: "meter" })).toBeVisible();
+  await expect.poll(async () => (await first.api("GET", "/audit?kind=denial")).data.length).toBe(1);
   await second.kill();
-  await page.reload();
+  await open(page, first, "/audit?tab=denial");
+  await expect(page.getByRole("row", { name: "meter" })).toContainText("n1");
+  await field(page, "All nodes").selectOption("n1");
   await expect(page.locator(".card").getByRole("alert")).toBeVisible();
   await expect(page.getByText("No entries.")).toHaveCount(0);
 });

@@ -27,6 +27,7 @@ CORE = (
     "test_alarm_webhooks.py::test_each_preset_has_its_format_signature_and_errors",
     "test_api.py::test_clients_are_listed_shown_and_ended",
     "test_api.py::test_messages_are_published",
+    "test_api_audit.py::test_logins_messages_and_exports_are_recorded_without_their_contents",
     "test_backends.py::test_names_that_would_be_more_than_names",
     "test_backends.py::test_what_is_known_of_one_client_can_be_forgotten",
     "test_backup.py::test_a_checkpoint_holds_all_state",
@@ -75,6 +76,7 @@ CORE = (
     "test_operating.py::test_packets_are_written_down",
     "test_operating.py::test_why_a_client_gets_nothing",
     "test_request.py::test_a_confined_device_replies",
+    "test_request_followed.py::test_a_command_is_followed_across_a_crash",
     "test_paho.py::test_publish_and_subscribe[v5-2]",
     "test_persistence.py::test_sessions_and_what_waits_for_them[v5-killed]",
     "test_persistence.py::test_a_qos_2_message_comes_once[killed]",
@@ -414,6 +416,8 @@ STABLE_CLUSTERS = (
 
 # The other cluster tests. They wait for a failover, or for the balancer, whose pace follows the failover timeout.
 CHANGING_CLUSTERS = (
+    "test_api_audit.py::test_in_a_cluster",
+    "test_request_followed.py::test_in_a_cluster",
     "test_alarm_webhooks.py::test_a_node_without_a_majority",
     "test_access_denials.py::test_another_account_gets_no_session",
     "test_access_filtering.py::test_filtering_holds_through_another_node",

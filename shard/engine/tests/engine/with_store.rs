@@ -59,3 +59,4 @@ mod tenant_quotas;
 mod unread_responses;
 mod wills;
 mod window;
+mod withdrawals;

@@ -1,4 +1,4 @@
-import { Activity, Ban, Eye, Unlink, Unplug } from "lucide-react";
+import { Activity, Ban, Eye, Undo2, Unlink, Unplug } from "lucide-react";
 import { useNavigate } from "react-router";
 import { api, isNotFound, url, type Schemas } from "../../api/client";
 import { LIVE, SLOW, useGet, useLastError } from "../../api/queries";
@@ -6,7 +6,7 @@ import { canWrite } from "../../api/session";
 import { openForm } from "../../forms/Form";
 import { describeFact, describeTrouble } from "../../locale/causes";
 import { t } from "../../locale/translate";
-import { Command, Delete, IconCommand } from "../../ui/controls";
+import { Command, confirm, Delete, IconCommand } from "../../ui/controls";
 import { Filter, useFilters, useParam, useTabs } from "../../ui/filters";
 import { bytes, count, duration, time } from "../../ui/format";
 import { Banner, Card, Details, Explained, Facts, Mono, Page, Tags } from "../../ui/layout";
@@ -126,16 +126,29 @@ function Messages({ clientid, kind }: Props & { kind: "mqueue" | "inflight" }) {
           [t("Published at"), (row) => time(row.publish_at)],
           [t("Expires at"), (row) => time(row.expire_at)],
         ]}
-        controls={({ topic, payload, payload_size }) =>
-          payload && (
-            <IconCommand
-              forViewers
-              label={t("View")}
-              icon={<Eye />}
-              onClick={() => openDialog(topic ?? t("Message"), <Payload base64={payload} size={payload_size ?? 0} />)}
-            />
-          )
-        }
+        controls={({ msgid, topic, payload, payload_size }) => (
+          <>
+            {payload && (
+              <IconCommand
+                forViewers
+                label={t("View")}
+                icon={<Eye />}
+                onClick={() => openDialog(topic ?? t("Message"), <Payload base64={payload} size={payload_size ?? 0} />)}
+              />
+            )}
+            {kind === "mqueue" && msgid && (
+              <IconCommand
+                label={t("Withdraw")}
+                icon={<Undo2 />}
+                onClick={() =>
+                  confirm(t("Withdraw"), t("Withdraw this message? The client will not get it."), () =>
+                    api.DELETE("/clients/{clientid}/mqueue_messages/{msgid}", { params: { path: { clientid, msgid } } }),
+                  )
+                }
+              />
+            )}
+          </>
+        )}
       />
       {pager(messages)}
     </Card>

@@ -1,13 +1,16 @@
-/** Sends a command to a client, and shows its reply. */
+/** Sends a command to a client, and shows its reply or follows it. */
 import { useEffect, useRef, useState } from "react";
 import { api, type Schemas } from "../../api/client";
-import { useGet } from "../../api/queries";
+import { LIVE, useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { Form } from "../../forms/Form";
 import { t } from "../../locale/translate";
-import { duration, toBase64 } from "../../ui/format";
-import { Banner, Card } from "../../ui/layout";
+import { Command, confirm } from "../../ui/controls";
+import { Filter, useParam } from "../../ui/filters";
+import { duration, time, toBase64 } from "../../ui/format";
+import { Banner, Card, Facts, Mono } from "../../ui/layout";
 import { Payload } from "../../ui/Payload";
+import { Loaded } from "../../ui/states";
 
 const fields = (topic: string | undefined, isMqtt3: boolean): Field[] => [
   { name: "topic", label: t("Topic"), required: true, initial: topic, help: t("The device must subscribe to it.") },
@@ -21,6 +24,13 @@ const fields = (topic: string | undefined, isMqtt3: boolean): Field[] => [
   },
   { name: "payload", label: t("Payload"), kind: "code" },
   { name: "timeout", label: t("Timeout"), placeholder: "10s", advanced: true },
+  {
+    name: "expiry",
+    label: t("Wait for a sleeping device"),
+    placeholder: "1d",
+    advanced: true,
+    help: t("The command stays queued this long, and you can follow and withdraw it."),
+  },
   { name: "qos", label: "QoS", kind: "number", options: ["0", "1", "2"], initial: 1, advanced: true },
   {
     name: "correlation_field",
@@ -37,28 +47,77 @@ function useOwnTopic(clientid: string) {
     .find((topic) => !/^\$|[+#]/.test(topic) && topic.split("/").includes(clientid));
 }
 
+const Reply = ({ payload, payload_encoding }: Schemas["ReceivedMessage"]) => (
+  <Payload base64={payload_encoding === "base64" ? payload : toBase64(payload)} />
+);
+
+const states = () => ({
+  queued: t("Queued"),
+  sent: t("Sent"),
+  delivered: t("Delivered"),
+  answered: t("Answered"),
+  expired: t("Expired"),
+  withdrawn: t("Withdrawn"),
+  dropped: t("Dropped"),
+});
+
+function FollowedCommand({ id }: { id: string }) {
+  const query = useGet("/request/{id}", { path: { id } }, { every: LIVE });
+  const withdraw = () =>
+    confirm(t("Withdraw"), t("Withdraw this message? The client will not get it."), () =>
+      api.DELETE("/request/{id}", { params: { path: { id } } }),
+    );
+  return (
+    <Loaded query={query}>
+      {({ state, clientid, topic, expire_at, reply }) => (
+        <>
+          <Facts
+            items={[
+              [t("Status"), states()[state]],
+              [t("Client ID"), clientid],
+              [t("Topic"), <Mono>{topic}</Mono>],
+              [t("Expires at"), time(expire_at)],
+            ]}
+          />
+          {state === "queued" && <Command label={t("Withdraw")} onClick={withdraw} />}
+          {reply && <Reply {...reply} />}
+        </>
+      )}
+    </Loaded>
+  );
+}
+
 export function RequestPanel({ clientid }: { clientid: string }) {
   const topic = useOwnTopic(clientid);
   const version = useGet("/clients/{clientid}", { path: { clientid } }).data?.proto_ver;
   const [reply, setReply] = useState<Schemas["ReplyMessage"]>();
+  const [id, setId] = useParam("command");
   const waiting = useRef<AbortController>(null);
   useEffect(() => () => waiting.current?.abort(), []);
   async function request({ payload = "", ...command }: Schemas["RequestMessage"]) {
     setReply(undefined);
     waiting.current = new AbortController();
-    setReply((await api.POST("/request", { body: { ...command, payload }, signal: waiting.current.signal })).data);
+    const body = { ...command, payload, clientid: command.expiry ? clientid : undefined };
+    const { data } = await api.POST("/request", { body, signal: waiting.current.signal });
+    if (data && "id" in data) setId(data.id);
+    else setReply(data);
   }
   return (
-    <Card title={t("Send a command")}>
-      <Form verb={t("Send and await reply")} submit={request} fields={fields(topic, version === 3 || version === 4)} />
-      {reply && (
-        <>
-          <Banner tone="good">
-            {t("Reply after {time} on {topic}", { time: duration(reply.elapsed_ms), topic: reply.topic })}
-          </Banner>
-          <Payload base64={reply.payload_encoding === "base64" ? reply.payload : toBase64(reply.payload)} />
-        </>
-      )}
-    </Card>
+    <>
+      <Card title={t("Send a command")}>
+        <Form verb={t("Send and await reply")} submit={request} fields={fields(topic, version === 3 || version === 4)} />
+        {reply && (
+          <>
+            <Banner tone="good">
+              {t("Reply after {time} on {topic}", { time: duration(reply.elapsed_ms), topic: reply.topic })}
+            </Banner>
+            <Reply {...reply} />
+          </>
+        )}
+      </Card>
+      <Card title={t("Follow a command")} actions={<Filter name="command" label={t("Command ID")} />}>
+        {id && <FollowedCommand key={id} id={id} />}
+      </Card>
+    </>
   );
 }

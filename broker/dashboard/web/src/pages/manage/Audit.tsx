@@ -1,3 +1,4 @@
+import type { Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
 import { keyword } from "../../locale/keywords";
 import { brokerText, t } from "../../locale/translate";
@@ -10,28 +11,36 @@ import { Table } from "../../ui/Table";
 import { ClientLink } from "../clients/ClientLink";
 
 export function Audit() {
-  const [kind, tabs] = useTabs({ change: t("Changes"), denial: t("Denials") });
+  const [tab, tabs] = useTabs({
+    change: t("Changes"),
+    login: t("Logins"),
+    command: t("Commands"),
+    publish: t("Publishes"),
+    export: t("Exports"),
+    denial: t("Denials"),
+  });
+  const kind = tab as Schemas["AuditRow"]["kind"];
   const filters = useFilters("node");
   const peers = useGet("/cluster").data?.members?.map(({ name }) => name) ?? [];
   const { byNumber, pager } = usePaging([kind, filters]);
-  const log = useGet("/audit", { query: { kind: kind === "change" ? "change" : "denial", ...filters, ...byNumber } });
+  const log = useGet("/audit", { query: { kind, ...filters, ...byNumber } });
   return (
-    <Page title={t("Audit log")} about={t("Who changed what, and which clients were denied.")} actions={tabs}>
+    <Page title={t("Audit log")} about={t("Who did what, and which clients were denied.")} actions={tabs}>
       {peers.length > 0 && (
         <div className="row">
-          <Filter name="node" label={t("This node")} options={peers} />
-          <span className="muted">{t("Each node has its own audit log.")}</span>
+          <Filter name="node" label={t("All nodes")} options={peers} />
         </div>
       )}
       <Card flush>
         <Loaded query={log}>
           {({ data }) =>
-            kind === "change" ? (
+            kind !== "denial" ? (
               <Table
                 rows={data.filter((row) => "http_method" in row)}
                 empty={t("No entries.")}
                 columns={[
                   [t("Time"), (row) => time(row.time)],
+[t("Node"), (row) => row.node],
                   [t("User"), (row) => row.source],
                   [t("IP address"), (row) => <Mono>{row.source_ip}</Mono>],
                   [
@@ -53,6 +62,7 @@ export function Audit() {
                 empty={t("No entries.")}
                 columns={[
                   [t("Time"), (row) => time(row.time)],
+[t("Node"), (row) => row.node],
                   [t("Client ID"), (row) => <ClientLink id={row.clientid} />],
                   [t("Operation"), (row) => keyword(row.action)],
                   [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
