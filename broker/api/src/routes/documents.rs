@@ -41,15 +41,34 @@ impl Documents {
         name: &str,
         document: &Value,
     ) -> Result<(), Problem> {
-        let checked = broker_config::check_document_name(name);
-        checked.map_err(|why| Problem::bad_request(format!("`{name}`: {why}")))?;
-        self.set(format!("{section}.{name}"), document).await
+        let documents = BTreeMap::from([(name.to_owned(), document.clone())]);
+        self.put_all(section, documents).await
+    }
+
+    /// Like [`Self::put`], for several documents as one change. Null deletes one.
+    pub(crate) async fn put_all(
+        &self,
+        section: &str,
+        documents: BTreeMap<String, Value>,
+    ) -> Result<(), Problem> {
+        let mut values = BTreeMap::new();
+        for (name, document) in documents {
+            let checked = broker_config::check_document_name(&name);
+            checked.map_err(|why| Problem::bad_request(format!("`{name}`: {why}")))?;
+            values.insert(format!("{section}.{name}"), Some(document.to_string()));
+        }
+        self.commit(values).await
     }
 
     /// Like [`Self::put`], for any value at `key`, such as a list of documents.
     pub(crate) async fn set(&self, key: String, document: &Value) -> Result<(), Problem> {
+        let values = BTreeMap::from([(key, Some(document.to_string()))]);
+        self.commit(values).await
+    }
+
+    async fn commit(&self, values: BTreeMap<String, Option<String>>) -> Result<(), Problem> {
         let change = ConfigChange {
-            values: BTreeMap::from([(key, Some(document.to_string()))]),
+            values,
             ..ConfigChange::default()
         };
         match configs::commit(&self.context, change).await {
