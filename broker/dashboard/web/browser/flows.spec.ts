@@ -141,3 +141,28 @@ test("a flow creates its connector and its action in place", async ({ page, brok
   await (await broker.connect()).publishAsync("sensors/1", "on", { qos: 1 });
   await expect.poll(() => bodies).toMatchObject([{ topic: "sensors/1", payload: "on" }]);
 });
+
+test("a refused flow changes nothing, and points at its node", async ({ page, broker }) => {
+  const republish = (topic: string) => [{ function: "republish", args: { topic } }];
+  await broker.api("PUT", "/flows/f", [
+    { id: "a", sql: 'SELECT *\nFROM "t"\nWHERE qos > 0', actions: republish("first") },
+    { id: "b", sql: 'SELECT topic\nFROM "t"', actions: republish("second"), enable: false },
+  ]);
+  await open(page, broker, "/flows/designer?id=f");
+  await node(page, "Filter").click();
+  await fill(page, { Value: "1" });
+  await node(page, "Transform").click();
+  await fill(page, { Expression: "no_such(1)" });
+  await node(page, "Topic").click();
+  await button(page, "Save").click();
+  await expect(field(page, "Expression")).toHaveValue("no_such(1)");
+  expect(await broker.api("GET", "/rules/a")).toMatchObject({ sql: expect.stringContaining("qos > 0") });
+
+  await fill(page, { Expression: "clientid" });
+  await button(page, "Save").click();
+  await expect(page.getByText("Unsaved changes")).toHaveCount(0);
+  expect(await broker.api("GET", "/flows/f")).toMatchObject([
+    { id: "a", sql: expect.stringContaining("qos > 1"), enable: true },
+    { id: "b", sql: expect.stringContaining("clientid"), enable: false },
+  ]);
+});

@@ -35,8 +35,7 @@ export interface Resource extends Json {
 
 export const idOf = ({ type, name }: Resource) => `${type}:${name}`;
 
-export const ALL_RULES = "/rules?limit=10000";
-export const useRules = () => useDocument<{ data: Rule[] }>(ALL_RULES);
+export const useRules = () => useDocument<{ data: Rule[] }>("/rules?limit=10000");
 export const useEvents = () => useDocument<RuleEvent[]>("/rule_events").data ?? [];
 export const useResources = (kind: string) => useDocument<Resource[]>(`/${kind}`, { every: LIVE });
 export const useResourceIds = (kind: "actions" | "sources") => useResources(kind).data?.map(idOf) ?? [];

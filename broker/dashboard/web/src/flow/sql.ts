@@ -82,7 +82,8 @@ export function parseStatement(sql: string): { from: string[]; steps: Step[] } |
   if (moreFrom.length + moreWhere.length > 0 || !from.every((item) => item !== undefined)) return null;
   const steps: Step[] = where ? parseWhere(where) : [];
   if (selected !== "*") steps.push({ kind: "transform", outputs: split(selected, /,/g).map(parseOutput) });
-  return { from, steps };
+  // WHERE reads the aliases of SELECT.
+  return { from, steps: shadowingStep(steps) < 0 ? steps : [...steps.slice(-1), ...steps.slice(0, -1)] };
 }
 
 export const conditionText = ({ left, operator, right }: Condition) =>
@@ -94,6 +95,22 @@ function joined(parts: string[], join: Filter["join"]): string {
   return parts.map((part) => (needsBrackets(part) ? `(${part})` : part)).join(` ${join} `);
 }
 
+/** The fields that an expression may read, without their paths. Single quotes enclose text. */
+const fieldsOf = (text: string) =>
+  (text.replace(/'[^']*'/g, "").match(/[\p{L}\d_.$]+/gu) ?? []).map((path) => path.split(".")[0]);
+
+/** The index of the first transform that replaces a field which an earlier filter reads, or -1. */
+export function shadowingStep(steps: Step[]): number {
+  const read = new Set<string | undefined>();
+  return steps.findIndex((step) => {
+    if (step.kind === "filter") for (const name of step.conditions.map(conditionText).flatMap(fieldsOf)) read.add(name);
+    return (
+      step.kind === "transform" &&
+      step.outputs.some(({ expression, alias }) => alias && alias !== expression && read.has(fieldsOf(alias)[0]))
+    );
+  });
+}
+
 /** Transforms add their outputs to SELECT, and a message must pass every filter. */
 export function writeStatement(from: string[], steps: Step[]): string {
   const outputs = steps.flatMap((step) => (step.kind === "transform" ? step.outputs.map(outputText) : []));
@@ -101,7 +118,9 @@ export function writeStatement(from: string[], steps: Step[]): string {
     step.kind === "filter" ? joined(step.conditions.map(conditionText), step.join) : [],
   );
   const quoted = from.map((item) => (item.includes('"') ? `'${item}'` : `"${item}"`));
-  const lines = [`SELECT ${outputs.join(", ") || "*"}`, `FROM ${quoted.join(", ")}`];
+  // The WHERE of SELECT would read the replaced field. That of FOREACH reads the input, and DO then runs once.
+  const verb = shadowingStep(steps) < 0 ? "SELECT" : "FOREACH [1] DO";
+  const lines = [`${verb} ${outputs.join(", ") || "*"}`, `FROM ${quoted.join(", ")}`];
   if (filters.length > 0) lines.push(`WHERE ${joined(filters, "AND")}`);
   return lines.join("\n");
 }

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { linkId } from "./model";
-import { loadFlow } from "./storage";
+import { formerRules, loadFlow } from "./storage";
 import { routeTraffic } from "./traffic";
 import { toGraph, toRoutes } from "./translate";
 
@@ -19,7 +19,6 @@ const rule = (id: string, index: number, flow: object) => ({
 });
 const rules = [
   rule("f_2", 1, { id: "f", route: 1 }),
-  rule("other", 0, {}),
   rule("f", 0, { id: "f", versions: JSON.stringify([{ at: 1, graph: drawn }]) }),
 ];
 
@@ -38,4 +37,13 @@ test("a link shows what matched before a filter, and what passed after it", () =
   ]);
   expect(traffic.get(linkId(["n1", "n2"]))).toEqual({ total: 10, rate: 0, failed: 0 });
   expect(traffic.get(linkId(["n2", "n3"]))).toEqual({ total: 4, rate: 2, failed: 1 });
+});
+
+test("a branch keeps its rule when an earlier one is removed", () => {
+  const isKept = (id: string) => !["n2", "n3"].includes(id);
+  const graph = {
+    nodes: drawn.nodes.filter(({ id }) => isKept(id)),
+    links: drawn.links.filter((link) => link.every(isKept)),
+  };
+  expect(formerRules(loadFlow("f", rules), toRoutes(graph))).toMatchObject([{ id: "f_2" }]);
 });

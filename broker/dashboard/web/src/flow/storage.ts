@@ -1,10 +1,11 @@
-/** A flow is stored as ordinary rules that share `metadata.flow.id`. The first also holds the drawing. */
-import { ifMatch, readUnchanged, send, url } from "../api/client";
-import { checkSql, saveRule, type Rule } from "../api/rules";
+/** A flow is stored as ordinary rules that share `metadata.flow.id`. One of them also holds the drawing. */
+import { ApiError, ifMatch, messageOf, send, url } from "../api/client";
+import { checkSql, type Rule } from "../api/rules";
 import { valueAt } from "../forms/fields";
+import { t } from "../locale/translate";
 import { parseGraph } from "./file";
 import type { Graph } from "./model";
-import { isSameStatement, toGraph, toRoutes } from "./translate";
+import { FlowError, isSameStatement, sqlOf, toGraph, toRoutes, type Route } from "./translate";
 
 const VERSIONS_MAX = 6;
 const VERSIONS_BYTES_MAX = 32_768;
@@ -20,6 +21,8 @@ export interface Flow {
   rules: Rule[];
   graph: Graph;
   versions: Version[];
+  /** The broker's answer, which has the tag. */
+  source: Rule[];
 }
 
 export function flowIdOf(rule: Rule): string {
@@ -52,41 +55,84 @@ function describes(graph: Graph, rules: Rule[]) {
 }
 
 /** The rules decide: if one was edited since the drawing was saved, the flow is drawn again from its SQL. */
-export function loadFlow(id: string, all: Rule[]): Flow {
+export function loadFlow(id: string, source: Rule[]): Flow {
   const position = (rule: Rule) => Number(valueAt(rule.metadata, "flow.route") ?? 0);
-  const rules = all.filter((rule) => flowIdOf(rule) === id).sort((a, b) => position(a) - position(b));
-  const versions = parseVersions(valueAt(rules[0]?.metadata, "flow.versions"));
+  const rules = source.toSorted((a, b) => position(a) - position(b));
+  const versions = rules.flatMap((rule) => parseVersions(valueAt(rule.metadata, "flow.versions")));
   const drawn = versions[0]?.graph;
-  if (drawn && describes(drawn, rules)) return { id, rules, graph: drawn, versions };
+  if (drawn && describes(drawn, rules)) return { id, rules, graph: drawn, versions, source };
   // A graph's routes end with those that have neither filter nor transform.
   const isDirect = (rule: Rule) =>
     Number(toGraph([{ sql: rule.sql, actions: [] }]).nodes.every(({ step }) => step.kind === "source"));
   rules.sort((a, b) => isDirect(a) - isDirect(b));
-  return { id, rules, graph: toGraph(rules), versions };
+  return { id, rules, graph: toGraph(rules), versions, source };
 }
 
-const contentOf = ({ sql, actions, metadata }: Rule) => [sql, actions, metadata];
+export const readFlow = async (id: string) => loadFlow(id, await send<Rule[]>("GET", url`/flows/${id}`));
 
-/** Every statement is compiled, and every rule checked for changes by others, before the first rule is changed. */
-export async function saveFlow(old: Flow, graph: Graph) {
-  const routes = toRoutes(graph);
-  for (const { sql } of routes) await checkSql(sql);
-  const rules = await Promise.all(
-    old.rules.map((rule) => readUnchanged(url`/rules/${rule.id}`, contentOf(rule), contentOf)),
+const nodesOf = ({ sources, chain, sinks }: Route) => new Set([...sources, ...chain, ...sinks].map(({ id }) => id));
+
+/** The saved rule of each route, if it has one. The routes that have most in common are paired first. */
+export function formerRules(old: Flow, routes: Route[]): (Rule | undefined)[] {
+  const before = old.rules.length > 0 ? toRoutes(old.graph, false).map(nodesOf) : [];
+  const pairs = routes.map(nodesOf).flatMap((nodes, route) =>
+    before.flatMap((former, rule) => {
+      const shared = [...nodes].filter((id) => former.has(id)).length;
+      const isRelated = shared >= Math.min(2, nodes.size, former.size) || routes.length + before.length === 2;
+      return isRelated ? { route, rule, likeness: shared / (nodes.size + former.size - shared) } : [];
+    }),
   );
+  const found: (Rule | undefined)[] = routes.map(() => undefined);
+  for (const { route, rule } of pairs.sort((a, b) => b.likeness - a.likeness))
+    if (!found[route] && !found.includes(old.rules[rule])) found[route] = old.rules[rule];
+  return found;
+}
+
+/** The first node of a route whose SQL the broker refuses, or else the sink that `message` names. */
+async function refusedNode({ sources, chain, sinks }: Route, message: string) {
+  const parts = [
+    ...sources.map((node) => ({ node, sql: sqlOf([node], []) })),
+    ...chain.map((node, index) => ({ node, sql: sqlOf(sources, chain.slice(0, index + 1)) })),
+  ];
+  for (const { node, sql } of parts) {
+    const error = await checkSql(sql).then(() => undefined, messageOf);
+    if (error) return new FlowError(error, node.id);
+  }
+  const named = sinks.find(({ step }) => step.kind === "sink" && message.includes(`\`${String(step.action)}\``));
+  const numbered = sinks[Number(/actions\[(\d+)\]/.exec(message)?.[1])];
+  return new FlowError(message, (named ?? numbered ?? sinks[0] ?? sources[0])?.id);
+}
+
+/** Saves all rules as one change, unless someone else has changed one. `taken` are the IDs of all rules. */
+export async function saveFlow(old: Flow, graph: Graph, taken: string[]): Promise<Flow> {
+  const routes = toRoutes(graph);
   const versions = [{ at: Date.now(), graph }, ...old.versions].slice(0, VERSIONS_MAX);
   while (versions.length > 1 && JSON.stringify(versions).length > VERSIONS_BYTES_MAX) versions.pop();
-  const taken = new Set(old.rules.map(({ id }) => id));
-  for (const [route, { sql, actions }] of routes.entries()) {
-    const existing = rules[route];
+  const ids = new Set([...taken, ...old.rules.map(({ id }) => id)]);
+  const former = formerRules(old, routes);
+  const isEnabled = old.rules.length === 0 || old.rules.some(({ enable }) => enable);
+  const rules = routes.map(({ sql, actions }, route) => {
+    const existing = former[route];
     let id = existing?.id ?? old.id;
-    for (let number = 2; !existing && taken.has(id); number += 1) id = `${old.id}_${number}`;
-    taken.add(id);
-    const flow = route === 0 ? { id: old.id, versions: JSON.stringify(versions) } : { id: old.id, route };
-    await saveRule(
-      { enable: rules[0]?.enable ?? true, ...existing, id, sql, actions, metadata: { ...existing?.metadata, flow } },
-      existing,
-    );
+    for (let number = 2; !existing && ids.has(id); number += 1) id = `${old.id}_${number}`;
+    ids.add(id);
+    const flow = route === 0 ? { versions: JSON.stringify(versions) } : { route };
+    return { id, sql, actions, enable: existing?.enable ?? isEnabled, metadata: { ...existing?.metadata, flow } };
+  });
+  try {
+    return loadFlow(old.id, await send<Rule[]>("PUT", url`/flows/${old.id}`, rules, ifMatch(old.source)));
+  } catch (error) {
+    if (!(error instanceof ApiError) || error.status !== 400) throw error;
+    const refused = /rule_engine\.rules\.([\w-]+)/.exec(error.original)?.[1];
+    const route = routes[rules.findIndex(({ id }) => id === refused)];
+    throw route ? await refusedNode(route, error.message) : error;
   }
-  for (const rule of rules.slice(routes.length)) await send("DELETE", url`/rules/${rule.id}`, undefined, ifMatch(rule));
+}
+
+/** The basis for the first save of a flow. */
+export async function reserveFlow(id: string) {
+  if (!id) throw new Error(t("Give the flow a name."));
+  const flow = await readFlow(id);
+  if (flow.rules.length > 0) throw new Error(t("This name is already in use."));
+  return flow;
 }

@@ -38,6 +38,16 @@ test("filters and transforms in a row are one rule", () => {
   ]);
 });
 
+test("a filter reads a field as it is where the filter is drawn", () => {
+  const steps = { a: source("t"), b: filter("AND", "qos"), c: transform("qos * 2", "qos"), d: filter("AND", "qos") };
+  const { a, b, c, d } = steps;
+  expect(rules(graph({ a, b, c }, "ab bc"))).toEqual([['FOREACH [1] DO qos * 2 AS qos FROM "t" WHERE qos > 1']]);
+  const sql = 'SELECT qos * 2 AS qos FROM "t" WHERE qos > 1';
+  expect(rules(graph({ a, c, d }, "ac cd"))).toEqual([[sql]]);
+  expect(parseStatement(sql)?.steps).toEqual([c, d]);
+  expect(() => toRoutes(graph(steps, "ab bc cd"))).toThrow(expect.objectContaining({ node: "c" }));
+});
+
 test("each branch is a rule", () => {
   const steps = { a: source("t"), b: filter("AND", "x"), c: filter("AND", "y"), d: sink("http:a"), e: sink("http:b") };
   expect(rules(graph(steps, "ab bc bd cd ce ae"))).toEqual([

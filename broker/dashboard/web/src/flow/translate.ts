@@ -2,7 +2,7 @@
 import { t } from "../locale/translate";
 import { arrange } from "./layout";
 import { hasInput, type Graph, type GraphNode, type Link, type Statement, type Step } from "./model";
-import { parseStatement, writeStatement } from "./sql";
+import { parseStatement, shadowingStep, writeStatement } from "./sql";
 
 export const RULES_MAX = 32;
 
@@ -41,30 +41,37 @@ function isComplete(step: Step): boolean {
   }
 }
 
-export function toRoutes({ nodes, links }: Graph): Route[] {
+/** The statement of a route. */
+export function sqlOf(sources: GraphNode[], chain: GraphNode[]): string {
+  const own = sources[0]?.step;
+  if (own?.kind === "sql") return own.sql;
+  const steps = chain.map(({ step }) => step);
+  const shadowing = chain[shadowingStep(steps)];
+  const isFilteredLater = steps.findLastIndex(({ kind }) => kind === "filter") > steps.findIndex(({ kind }) => kind === "transform");
+  if (shadowing && isFilteredLater)
+    throw new FlowError(t("An earlier filter reads a field that this node replaces. Choose another name."), shadowing.id);
+  return writeStatement(
+    sources.flatMap(({ step }) => (step.kind === "source" ? step.from : [])),
+    steps,
+  );
+}
+
+/** A saved flow is not `checked`: its rules may be incomplete as a drawing. */
+export function toRoutes({ nodes, links }: Graph, checked = true): Route[] {
   const isLinked = (from: GraphNode, to: GraphNode) => links.some((link) => link[0] === from.id && link[1] === to.id);
   const after = (node: GraphNode) => nodes.filter((other) => isLinked(node, other));
   const before = (node: GraphNode) => nodes.filter((other) => isLinked(other, node));
   const isSink = (node: GraphNode) => node.step.kind === "sink";
   if (nodes.length === 0) throw new FlowError(t("The flow is empty."));
-  for (const node of nodes) {
+  for (const node of checked ? nodes : []) {
     if (!isComplete(node.step)) throw new FlowError(t("This node has an empty field."), node.id);
     if (hasInput(node.step) && before(node).length === 0) throw new FlowError(t("This node has no input."), node.id);
   }
   const routes: Route[] = [];
   const add = (sources: GraphNode[], chain: GraphNode[], sinks: GraphNode[]) => {
     if (routes.length === RULES_MAX) throw new FlowError(t("A flow can have at most {n} routes.", { n: RULES_MAX }));
-    const own = sources[0]?.step;
-    const from = sources.flatMap(({ step }) => (step.kind === "source" ? step.from : []));
-    const sql =
-      own?.kind === "sql"
-        ? own.sql
-        : writeStatement(
-            from,
-            chain.map(({ step }) => step),
-          );
     routes.push({
-      sql,
+      sql: sqlOf(sources, chain),
       actions: sinks.flatMap(({ step }) => (step.kind === "sink" ? [step.action] : [])),
       sources,
       chain,

@@ -3,9 +3,9 @@ import { useHotkeys } from "@mantine/hooks";
 import { ReactFlowProvider, useReactFlow, useViewportStore } from "@xyflow/react";
 import { CodeXml, Download, FlaskConical, History, Network, Redo2, Undo2, Upload } from "lucide-react";
 import { useEffect, useState } from "react";
-import { ApiError, messageOf, saveFile } from "../../api/client";
-import { queries, refresh } from "../../api/queries";
-import { ALL_RULES, useRuleCounts, useRules, type Rule } from "../../api/rules";
+import { messageOf, saveFile, url } from "../../api/client";
+import { refresh, useDocument } from "../../api/queries";
+import { useRuleCounts, useRules, type Rule } from "../../api/rules";
 import { canWrite } from "../../api/session";
 import { RuleWarning } from "../../editor/RenderedAction";
 import { TestPane } from "../../editor/TestPane";
@@ -16,7 +16,7 @@ import { Inspector } from "../../flow/Inspector";
 import { arrange, COLUMN_WIDTH, ROW_HEIGHT } from "../../flow/layout";
 import { mayLink, type Graph, type Link, type Step } from "../../flow/model";
 import { DRAG_TYPE, Palette } from "../../flow/Palette";
-import { loadFlow, saveFlow, type Flow } from "../../flow/storage";
+import { loadFlow, reserveFlow, saveFlow, type Flow } from "../../flow/storage";
 import { routeTraffic } from "../../flow/traffic";
 import { FlowError, toRoutes, type Route } from "../../flow/translate";
 import { chooseVersion, importGraph } from "../../flow/versions";
@@ -55,18 +55,19 @@ function useVisible(id?: string) {
 }
 
 /** `named` is called when a new flow has got its name. */
-function Board({ flow, named }: { flow: Flow; named: (id: string) => void }) {
+function Board({ flow, named }: { flow: Flow; named?: (id: string) => void }) {
   const drawing = useDrawing(flow.graph);
   const { graph, selected } = drawing;
   const view = useReactFlow();
   const traffic = useTraffic(flow);
+  const rules = useRules();
   const [name, setName] = useState(flow.id);
   // Not `flow`, which follows the changes of others while the drawing does not.
   const [basis, setBasis] = useState(flow);
   const [failure, setFailure] = useState<string>();
   const [isSaving, setSaving] = useState(false);
   const [saved, setSaved] = useState(JSON.stringify(graph));
-  const isNew = flow.rules.length === 0;
+  const isNew = flow.id === "";
   const isChanged = JSON.stringify(graph) !== saved;
   useUnsavedWarning(isChanged);
   useVisible(selected?.id);
@@ -84,7 +85,8 @@ function Board({ flow, named }: { flow: Flow; named: (id: string) => void }) {
   function add(step: Step, at?: { x: number; y: number }) {
     if (graph.nodes.length >= NODES_MAX) return setFailure(t("A flow can have at most {n} nodes.", { n: NODES_MAX }));
     let number = graph.nodes.length + 1;
-    while (graph.nodes.some(({ id }) => id === `n${number}`)) number += 1;
+    // A saved node's ID stands for its branch, so it is not used again.
+    while ([...graph.nodes, ...basis.graph.nodes].some(({ id }) => id === `n${number}`)) number += 1;
     const node = {
       id: `n${number}`,
       step,
@@ -107,24 +109,17 @@ function Board({ flow, named }: { flow: Flow; named: (id: string) => void }) {
     }
   }
   async function save() {
-    if (!name) throw new Error(t("Give the flow a name."));
     setSaving(true);
-    let isStale = false;
     try {
-      await saveFlow({ ...basis, id: name }, graph);
+      const taken = rules.data?.data.map(({ id }) => id) ?? [];
+      setBasis(await saveFlow(basis.id ? basis : await reserveFlow(name), graph, taken));
       setSaved(JSON.stringify(graph));
       notify(t("Saved"));
-    } catch (error) {
-      isStale = error instanceof ApiError && error.status === 412;
-      throw error;
-    } finally {
-      // After a failure too: some of the rules may exist.
       await refresh();
-      const rules = queries.getQueryData<{ data: Rule[] }>([ALL_RULES]);
-      if (rules && !isStale) setBasis(loadFlow(name, rules.data));
+    } finally {
       setSaving(false);
     }
-    named(name);
+    named?.(name);
   }
 
   return (
@@ -222,18 +217,22 @@ function Board({ flow, named }: { flow: Flow; named: (id: string) => void }) {
   );
 }
 
-export function Designer() {
-  const [id, setId] = useParam("id");
-  const rules = useRules();
+function SavedBoard({ id }: { id: string }) {
+  const rules = useDocument<Rule[]>(url`/flows/${id}`);
   // The drawing starts from the rules as they are now, not from the cache.
   const fresh = { ...rules, data: rules.isFetchedAfterMount ? rules.data : undefined };
   return (
     <Loaded stale query={fresh}>
-      {({ data }) => (
-        <ReactFlowProvider key={id}>
-          <Board flow={loadFlow(id, data)} named={setId} />
-        </ReactFlowProvider>
-      )}
+      {(data) => <Board flow={loadFlow(id, data)} />}
     </Loaded>
+  );
+}
+
+export function Designer() {
+  const [id, setId] = useParam("id");
+  return (
+    <ReactFlowProvider key={id}>
+      {id ? <SavedBoard id={id} /> : <Board flow={loadFlow("", [])} named={setId} />}
+    </ReactFlowProvider>
   );
 }
