@@ -210,7 +210,7 @@ impl Reload {
         let tenants = TenantsConfig {
             attribute: self.config.tenants.attribute.clone(),
             isolate: self.config.tenants.isolate,
-            ..config.tenants.clone()
+            ..config.tenants
         };
         let config = Config {
             node,
