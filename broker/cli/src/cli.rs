@@ -43,8 +43,8 @@ pub use gateways::{GatewayCommand, GatewaysArguments, OneGateway};
 pub use messages::{RequestArguments, SubscribeArguments};
 pub use migrate::{ImportArguments, MigrateArguments, OtherBroker};
 pub use operate::{
-    OperateCommand, TopArguments, TopicsArguments, TopicsCommand, TraceArguments, TraceCommand,
-    TracePayload,
+    AuditArguments, OperateCommand, TopArguments, TopicsArguments, TopicsCommand, TraceArguments,
+    TraceCommand, TracePayload,
 };
 pub use plugins::{OnePlugin, PluginsCommand};
 pub use rule_engine::{NewRule, RuleEngineCommand, RuleSample};

@@ -55,6 +55,7 @@ pub use cli::ApiArguments;
 pub use cli::TenantsCommand;
 pub use cli::{ActionsCommand, DeadLetterOwner, DeadLettersCommand};
 pub use cli::{AlarmsCommand, WebhookCommand};
+pub use cli::{AuditArguments, ConfigExportArguments, RequestArguments, SubscribeArguments};
 pub use cli::{
     BackupCommand, BanKind, BansCommand, BrokerArguments, Cli, ClientState, ClientsCommand,
     ClusterCommand, Command, ConfigCommand, DataCommand, DataFolder, DescribeCommand,
@@ -65,7 +66,6 @@ pub use cli::{
     UsersCommand, WatchArguments,
 };
 pub use cli::{BridgeCommand, BridgeFile, BridgeId, BridgesCommand};
-pub use cli::{ConfigExportArguments, RequestArguments, SubscribeArguments};
 pub use cli::{CutoverArguments, CutoverCommand};
 pub use cli::{DashboardCommand, DemoArguments};
 pub use cli::{DelayedCommand, SchemasCommand};

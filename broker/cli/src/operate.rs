@@ -50,20 +50,9 @@ pub fn operate(
                 alarms => alarms.map(drop),
             }
         }
-        OperateCommand::Audit {
-            kind,
-            source,
-            limit,
-            broker,
-        } => with_api(broker, environment, |api| {
-            audit::audit(
-                api,
-                (kind.as_deref(), source.as_deref()),
-                *limit,
-                broker.json,
-                out,
-            )
-        }),
+        OperateCommand::Audit(it) => {
+            with_api(&it.broker, environment, |api| audit::audit(api, it, out))
+        }
         OperateCommand::Authenticators { broker } => with_api(broker, environment, |api| {
             authenticators::authenticators(api, broker.json, out)
         }),

@@ -24,20 +24,7 @@ pub enum OperateCommand {
         broker: BrokerArguments,
     },
     /// Show the audit log of all nodes, the newest first
-    Audit {
-        /// Only entries of this kind
-        #[arg(long, value_parser = ["change", "login", "command", "publish", "export", "denial"])]
-        kind: Option<String>,
-        /// Only the requests of the API key or user with this name
-        #[arg(long, value_name = "NAME")]
-        source: Option<String>,
-        /// Maximum number of rows
-        #[arg(long, default_value_t = 100)]
-        limit: usize,
-        /// The target broker.
-        #[command(flatten)]
-        broker: BrokerArguments,
-    },
+    Audit(AuditArguments),
     /// Show the authenticator chain and the ACL sources, with their health and counts
     Authenticators {
         /// The target broker.
@@ -258,4 +245,21 @@ impl TracePayload {
             Self::Text => "text",
         }
     }
+}
+
+/// Arguments of `skein audit`.
+#[derive(Args, Debug)]
+pub struct AuditArguments {
+    /// Only entries of this kind
+    #[arg(long, value_parser = ["change", "login", "command", "publish", "export", "denial"])]
+    pub kind: Option<String>,
+    /// Only the requests of the API key or user with this name
+    #[arg(long, value_name = "NAME")]
+    pub source: Option<String>,
+    /// Maximum number of rows
+    #[arg(long, default_value_t = 100)]
+    pub limit: usize,
+    /// The target broker.
+    #[command(flatten)]
+    pub broker: BrokerArguments,
 }

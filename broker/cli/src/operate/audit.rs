@@ -5,6 +5,7 @@ use std::io::Write;
 use serde_json::Value;
 
 use super::to_second;
+use crate::AuditArguments;
 use crate::broker::{Broker, CliError, Query};
 use crate::escape::one_line;
 
@@ -14,14 +15,13 @@ const LIMIT_MAX: usize = 10_000;
 /// Writes a line for each entry, the newest first.
 pub(super) fn audit(
     broker: &Broker,
-    (kind, source): (Option<&str>, Option<&str>),
-    limit: usize,
-    json: bool,
+    arguments: &AuditArguments,
     out: &mut dyn Write,
 ) -> Result<(), CliError> {
+    let (limit, json) = (arguments.limit, arguments.broker.json);
     let mut query = Query::default();
-    query.add("kind", kind);
-    query.add("source", source);
+    query.add("kind", arguments.kind.as_deref());
+    query.add("source", arguments.source.as_deref());
     query.add("limit", Some(&limit.clamp(1, LIMIT_MAX).to_string()));
     let page = broker.read(&query.append_to("/api/v5/audit"))?;
     if !json {
