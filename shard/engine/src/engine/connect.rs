@@ -25,7 +25,6 @@ use wire_mqtt::{
 };
 
 use self::accept::{Accepted, success_properties};
-use self::first_bytes::claimed_client_id;
 use self::normalize::normalized;
 use super::Engine;
 use super::publish::split_delay;
@@ -39,7 +38,7 @@ use crate::metrics::RefusalCause;
 
 pub(crate) use self::authenticate::AuthHandler;
 pub(crate) use self::disconnect::Detach;
-pub(crate) use self::first_bytes::guess_protocol;
+pub(crate) use self::first_bytes::{claimed_client_id, guess_protocol};
 pub(crate) use self::resume::ResumeHandler;
 pub use self::streams::StreamInfo;
 pub(crate) use self::will::{PendingWills, WillHandler};

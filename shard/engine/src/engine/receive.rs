@@ -45,7 +45,7 @@ impl Engine {
             return received;
         }
         if self.tracer.is_some() {
-            self.trace_handler().receiving(key);
+            self.trace_handler().receiving(key, bytes);
         }
         let received = self.receive(key, bytes, now, out);
         self.end_fast(key, out);

@@ -70,7 +70,7 @@ impl TraceTarget {
 /// Packets between the broker and a traced client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceEvent {
-    /// The client id; empty before its CONNECT is accepted.
+    /// The client ID, as its CONNECT claims it until that is accepted. Empty if it is unknown.
     pub client: Arc<str>,
     /// The peer address.
     pub peer: SocketAddr,

@@ -163,6 +163,8 @@ counters! {
     messages_dropped_filtered = "messages.dropped.filtered",
     /// Messages without a subscriber that a rule passed to an action or republished. They also count in `messages.dropped.no_subscribers`.
     messages_consumed_by_rules = "messages.consumed_by_rules",
+    /// Retained messages that had no subscriber, and that no rule consumed. `messages.dropped` includes them.
+    messages_retained_unmatched = "messages.retained.no_subscribers",
     /// Messages accepted for delayed publication.
     messages_delayed = "messages.delayed",
     /// Deliveries to clients, excluding retransmissions.

@@ -2,7 +2,9 @@
 
 use core::net::SocketAddr;
 
-use super::sample::sample;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
+use super::sample::{sample, source_sample};
 use super::{Column, Column as C, Connection, Event, EventKind, Message, properties};
 use crate::context::Context;
 use crate::encoding::Record;
@@ -28,10 +30,26 @@ fn simulated<'a>(
     columns: &'a [u8],
     column: Column,
 ) -> Result<Value<'a>> {
-    match json::parse(cx, columns)?.member(cx, column.name().as_bytes())? {
-        Some(given) => given.decode(cx),
-        None => of_event(cx, &sample(kind), column),
+    let columns = json::parse(cx, columns)?;
+    let given = |name: &str| {
+        let member = columns.member(cx, name.as_bytes())?;
+        member.map(|it| it.decode(cx)).transpose()
+    };
+    if let Some(value) = given(column.name())? {
+        return Ok(value);
     }
+    if column == C::Payload
+        && let Some(Value::String(text)) = given("payload_base64")?
+    {
+        let data = cx.allocate(base64::decoded_len_estimate(text.len()))?;
+        let length = BASE64_STANDARD.decode_slice(text, data);
+        return Ok(length.map_or(Value::Undefined, |it| Value::String(&data[..it])));
+    }
+    let sample = match given("event")? {
+        Some(Value::String(event)) if kind == EventKind::Source => source_sample(event),
+        _ => sample(kind),
+    };
+    of_event(cx, &sample, column)
 }
 
 #[inline(always)]

@@ -81,6 +81,37 @@ pub(crate) fn with_properties<'a>(arena: &'a Bump, properties: &'a [u8]) -> &'a 
     arena.alloc(Event::Publish { client, message })
 }
 
+/// A message of the source that `event` names, as `$bridges/<type>:<name>`.
+pub(super) fn source_sample(event: &[u8]) -> Event<'static> {
+    let (source, columns): (_, &[_]) = if event.starts_with(b"$bridges/kafka") {
+        let columns = &[
+            ("topic", r#""commands""#),
+            ("partition", "0"),
+            ("offset", "42"),
+            ("key", r#""sensor-1""#),
+            ("ts", "1704067200000"),
+            ("ts_type", r#""create""#),
+        ];
+        ("kafka_consumer:commands", columns)
+    } else if event.starts_with(b"$bridges/redis") {
+        let columns = &[
+            ("stream", r#""commands""#),
+            ("entry_id", r#""1704067200000-0""#),
+            ("fields", r#"{"device":"sensor-1"}"#),
+        ];
+        ("redis:commands", columns)
+    } else {
+        return sample(EventKind::Source);
+    };
+    Event::Source {
+        source,
+        id: MESSAGE.id,
+        payload: MESSAGE.payload,
+        properties: &[],
+        columns,
+    }
+}
+
 #[expect(clippy::too_many_lines, reason = "a table with one row per kind")]
 pub(super) const fn sample(kind: EventKind) -> Event<'static> {
     let (client, message, connection) = (&CLIENT, &MESSAGE, &CONNECTION);

@@ -215,7 +215,8 @@ fn counts(all: &Counters) -> [(DropReason, u64); 12] {
     [
         (
             DropReason::NoSubscribers,
-            all.messages_dropped_no_subscribers,
+            all.messages_dropped_no_subscribers
+                .saturating_sub(all.messages_retained_unmatched),
         ),
         (DropReason::MessageExpired, all.messages_dropped_expired),
         (DropReason::BacklogFull, all.messages_dropped_backlog_full),

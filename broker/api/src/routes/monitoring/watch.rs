@@ -28,7 +28,7 @@ use crate::routes::context::Context;
 /// Default duration of a stream.
 pub(super) const DURATION_S: u32 = 3600;
 
-/// Number of payload bytes shown per packet.
+/// Default number of payload bytes shown per packet.
 const PAYLOAD_BYTES: usize = 256;
 
 /// The target and options of a stream.
@@ -46,6 +46,9 @@ pub(crate) struct WatchQuery {
     /// Include the beginning of each payload
     #[serde(default)]
     payload: bool,
+    /// The number of payload bytes to include
+    #[param(default = 256)]
+    payload_limit: Option<usize>,
     /// Seconds after which the stream ends
     #[param(minimum = 1, default = 3600)]
     duration: Option<u32>,
@@ -78,7 +81,8 @@ pub(crate) async fn watch(
     } else {
         PayloadEncoding::Hidden
     };
-    Ok(respond(stream_lines(events, slot, end, encoding)))
+    let payload = (encoding, query.payload_limit.unwrap_or(PAYLOAD_BYTES));
+    Ok(respond(stream_lines(events, slot, end, payload)))
 }
 
 /// Starts a trace within the limits of the caller's role.
@@ -123,7 +127,7 @@ fn stream_lines(
     mut events: TraceEvents,
     slot: Option<WatchSlot>,
     end: Instant,
-    encoding: PayloadEncoding,
+    (encoding, bytes_max): (PayloadEncoding, usize),
 ) -> mpsc::Receiver<String> {
     let (lines, output) = mpsc::channel(1);
     tokio::spawn(async move {
@@ -131,7 +135,7 @@ fn stream_lines(
         let forwarding = async {
             while let Some(event) = events.recv().await {
                 let mut text = String::new();
-                for packet in packets(&event, encoding, PAYLOAD_BYTES) {
+                for packet in packets(&event, encoding, bytes_max) {
                     text += &serde_json::to_string(&packet).unwrap_or_default();
                     text.push('\n');
                 }
@@ -157,7 +161,7 @@ mod tests {
     async fn a_stalled_reader_is_unsubscribed_at_the_deadline() {
         let (sender, events) = TraceEvents::channel();
         let end = Instant::now() + Duration::from_secs(5);
-        let lines = stream_lines(events, None, end, PayloadEncoding::Hidden);
+        let lines = stream_lines(events, None, end, (PayloadEncoding::Hidden, 0));
         sleep_until(end - Duration::from_secs(1)).await;
         assert!(!sender.is_closed());
         sleep_until(end + Duration::from_secs(1)).await;

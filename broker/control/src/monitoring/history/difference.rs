@@ -19,7 +19,10 @@ pub(crate) fn sample(before: Option<&Snapshot>, now: &Snapshot) -> Sample {
     Sample {
         received: since(|it| it.messages_received),
         sent: since(|it| it.messages_sent),
-        dropped: since(|it| it.messages_dropped),
+        dropped: since(|it| {
+            it.messages_dropped
+                .saturating_sub(it.messages_retained_unmatched)
+        }),
         consumed_by_rules: since(|it| it.messages_consumed_by_rules),
         delivery_dropped: since(|it| it.delivery_dropped),
         received_bytes: since(|it| it.bytes_received),

@@ -3,6 +3,7 @@ import createClient, { defaultPathSerializer } from "openapi-fetch";
 import { BASE_PATH } from "../base";
 import { describeError } from "../locale/errors";
 import { loadBrokerTexts, t } from "../locale/translate";
+import { readJson, writeJson } from "../ui/json";
 import { noteFailedNodes } from "./failedNodes";
 import type { components, paths } from "./schema";
 import { expired, expireSession, session } from "./session";
@@ -149,10 +150,10 @@ export async function send<T = unknown>(
   const content =
     body === undefined
       ? { headers }
-      : { body: JSON.stringify(body), headers: { ...headers, "Content-Type": "application/json" } };
+      : { body: writeJson(body), headers: { ...headers, "Content-Type": "application/json" } };
   const response = await checkedFetch(new Request(BASE + path, { method, ...content }));
   const text = await response.text();
-  const document = (text ? JSON.parse(text) : null) as T;
+  const document = (text ? readJson(text) : null) as T;
   const tag = response.headers.get("ETag");
   if (tag && isDocument(document)) tags.set(document, tag);
   return document;

@@ -1,3 +1,4 @@
+import { readJson } from "../ui/json";
 import { stream } from "./client";
 
 /** Reads a response of JSON lines, and hands over each batch as it arrives. */
@@ -7,6 +8,6 @@ export async function readLines<T>(path: string, signal: AbortSignal, take: (ite
   for (let part = await reader?.read(); part && !part.done; part = await reader?.read()) {
     const lines = (rest + part.value).split("\n");
     rest = lines.pop() ?? "";
-    take(lines.filter((line) => line.trim()).map((line) => JSON.parse(line) as T));
+    take(lines.filter((line) => line.trim()).map((line) => readJson(line) as T));
   }
 }

@@ -1,5 +1,6 @@
 /** Runs statements on a sample event, or on a captured message. No action is run. */
 import { Button } from "@mantine/core";
+import { useQuery } from "@tanstack/react-query";
 import { useEffect, useState } from "react";
 import { messageOf, send, url, type Json, type Schemas } from "../api/client";
 import { readLines } from "../api/lines";
@@ -7,11 +8,14 @@ import { testSql, useEvents } from "../api/rules";
 import type { Field } from "../forms/fields";
 import { Form } from "../forms/Form";
 import { t } from "../locale/translate";
-import { plain, pretty } from "../ui/format";
+import { bytes, plain, pretty } from "../ui/format";
 import { Banner, CodeBlock } from "../ui/layout";
 import { RenderedAction } from "./RenderedAction";
 
 const CAPTURE_SECONDS = 60;
+
+/** What fits into a request beside the statement. */
+const CAPTURE_BYTES = 512 * 1024;
 
 /** The first item of FROM, for a sample that matches it. */
 const firstSource = (sql = "") => /\bfrom\s+["']([^"']+)/i.exec(sql)?.[1] ?? "t/#";
@@ -30,7 +34,9 @@ function useCapture(filter: string, captured: (message: Json) => void) {
     const take = (packets: Schemas["SeenPacket"][]) => {
       const packet = packets.find(({ from, topic }) => from === "client" && topic);
       if (!packet) return;
-      captured({ topic: packet.topic, clientid: packet.clientid, payload: packet.payload });
+      const { topic, clientid, qos, payload, payload_base64, payload_size: size } = packet;
+      if (size) setFailure(t("The message is too large for a test: {size}.", { size: bytes(size) }));
+      else captured({ topic, clientid, qos, ...(payload_base64 ? { payload_base64 } : { payload }) });
       setAbort(undefined);
     };
     const end = (message: string) => {
@@ -38,7 +44,7 @@ function useCapture(filter: string, captured: (message: Json) => void) {
       setFailure(message);
       setAbort(undefined);
     };
-    readLines(url`/watch?topic=${filter}&payload=true&duration=${CAPTURE_SECONDS}`, own.signal, take).then(
+    readLines(url`/watch?topic=${filter}&payload=true&payload_limit=${CAPTURE_BYTES}&duration=${CAPTURE_SECONDS}`, own.signal, take).then(
       () => end(t("No message has arrived.")),
       (error: unknown) => end(messageOf(error)),
     );
@@ -56,25 +62,33 @@ interface Props {
 export function TestPane({ statements, actions = [], sample }: Props) {
   const source = firstSource(statements[0]);
   const isEvent = /^\$(events|bridges)\//.test(source);
-  const kind = useEvents().find(
-    ({ event }) =>
-      spelling(event) === spelling(source) || [event, source].every((topic) => topic.startsWith("$bridges/")),
-  );
+  const event = useEvents().find(({ event }) => spelling(event) === spelling(source));
+  const isSource = source.startsWith("$bridges/");
+  const eventType = isSource ? source : event?.event_type;
+  // The broker knows the columns of each type of source.
+  const sourceSample = useQuery({
+    queryKey: ["sample", source],
+    queryFn: () => testSql(`SELECT * FROM "${source}"`, { event_type: source }),
+    enabled: isSource,
+  }).data;
+  const sampleColumns = sourceSample ?? event?.test_columns ?? {};
   const [captured, setCaptured] = useState(sample);
   const capture = useCapture(source, setCaptured);
   const [results, setResults] = useState<PromiseSettledResult<unknown>[]>([]);
   const [rendered, setRendered] = useState<Schemas["RenderedAction"][]>([]);
   const fields: Field[] = isEvent
-    ? [{ name: "columns", label: source, kind: "json", initial: kind?.test_columns ?? {} }]
+    ? [{ name: "columns", label: source, kind: "json", initial: sampleColumns }]
     : [
         { name: "topic", label: t("Topic"), required: true, initial: source.replace(/[+#]/g, "1") },
         { name: "clientid", label: t("Client ID"), initial: "sensor-1" },
-        { name: "payload", label: t("Payload"), kind: "code", initial: '{"temperature": 31.5}' },
+        captured?.payload_base64
+          ? { name: "payload_base64", label: t("Payload in Base64"), kind: "code" }
+          : { name: "payload", label: t("Payload"), kind: "code", initial: '{"temperature": 31.5}' },
       ];
   async function run({ columns, ...message }: { columns?: Json }) {
     const context = isEvent
-      ? { ...columns, event_type: kind?.event_type }
-      : { ...message, event_type: "message_publish" };
+      ? { ...columns, event_type: eventType }
+      : { qos: captured?.qos, ...message, event_type: "message_publish" };
     const outputs = await Promise.allSettled(statements.map((sql) => testSql(sql, context)));
     setResults(outputs);
     setRendered([]);
@@ -91,7 +105,7 @@ export function TestPane({ statements, actions = [], sample }: Props) {
         </div>
       )}
       {capture.failure && <Banner tone="warn">{capture.failure}</Banner>}
-      <Form key={plain(captured ?? "")} fields={fields} initial={captured} submit={run} verb={t("Run test")} />
+      <Form key={plain(captured ?? sampleColumns)} fields={fields} initial={captured} submit={run} verb={t("Run test")} />
       {results.map((result, index) => (
         <div key={index} className="stack" style={{ gap: 4 }}>
           {results.length > 1 && (

@@ -1,6 +1,8 @@
 /** Forms as data: what a field is, and how its input becomes a request. */
 import type { Json } from "../api/client";
 import { t } from "../locale/translate";
+import { plain } from "../ui/format";
+import { readJson, writeJson } from "../ui/json";
 import type { Option } from "../ui/filters";
 import { plain } from "../ui/format";
 
@@ -75,7 +77,7 @@ export function toInput(field: Field, document: Json): unknown {
     return typeof first === "object" ? first.value : (first ?? "");
   }
   if (field.kind === "list" && Array.isArray(value)) return value.join(", ");
-  return field.kind === "json" || typeof value === "object" ? JSON.stringify(value, null, 2) : String(value);
+  return field.kind === "json" || typeof value === "object" ? writeJson(value, 2) : plain(value);
 }
 
 function fromInput(field: Field, input: unknown): unknown {
@@ -102,7 +104,7 @@ function fromInput(field: Field, input: unknown): unknown {
       return new Date(text).toISOString();
     case "json":
       try {
-        return JSON.parse(text);
+        return readJson(text);
       } catch {
         throw new FieldError(field.name, t("This is not valid JSON."));
       }

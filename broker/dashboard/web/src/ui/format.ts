@@ -1,4 +1,5 @@
 import { language } from "../locale/translate";
+import { isText, writeJson } from "./json";
 
 export const NONE = "–";
 
@@ -30,6 +31,13 @@ export function time(value?: string | number | null) {
   return Number.isNaN(date.getTime()) ? NONE : date.toLocaleString("sv");
 }
 
+/** The reverse of `time`, for the broker, which reads a time without a zone as UTC. Other text stays as it is. */
+export function localTimeToIso(text: string) {
+  const [, day, clock = "00:00"] = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d[\d:.]*))?$/.exec(text.trim()) ?? [];
+  const date = new Date(`${day ?? ""}T${clock}`);
+  return Number.isNaN(date.getTime()) ? text : date.toISOString();
+}
+
 /** How long before `now`, in the largest whole unit: `5m ago`. */
 export function ago(value: string, now: number) {
   const seconds = Math.max(0, now - Date.parse(value)) / 1000;
@@ -42,9 +50,9 @@ export function ago(value: string, now: number) {
   return new Intl.RelativeTimeFormat(language(), { style: "narrow" }).format(-Math.floor(seconds / size), unit);
 }
 
-export const pretty = (value: unknown) => JSON.stringify(value, null, 2);
+export const pretty = (value: unknown) => writeJson(value, 2);
 
-export const plain = (value: unknown) => (typeof value === "string" ? value : JSON.stringify(value));
+export const plain = (value: unknown) => (isText(value) ? value : writeJson(value));
 
 export const hex = (payload: Uint8Array) => Array.from(payload, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
 

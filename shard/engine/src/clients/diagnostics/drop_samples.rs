@@ -108,11 +108,13 @@ impl Clients {
         }
     }
 
-    /// Counts a message without subscribers that a rule consumed, or else offers it as an example of a drop.
+    /// Counts a message without subscribers that a rule consumed or that is retained, or else offers it as an example of a drop.
     #[inline]
     pub(crate) fn note_unmatched(&mut self, message: &MessageRef<'_>, is_consumed: bool) {
         if is_consumed {
             self.counters.messages_consumed_by_rules += 1;
+        } else if message.retain {
+            self.counters.messages_retained_unmatched += 1;
         } else {
             let topic = message.topic.as_str().as_bytes();
             self.sample_drop(SampledDrop::NoSubscribers, message.publisher, topic);

@@ -13,10 +13,11 @@ use std::sync::Arc;
 
 use store_model::WallClock;
 use wire_message::{Instant, TopicFilter};
-use wire_mqtt::{Frame, Version, frame_lenient};
+use wire_mqtt::{Frame, Version, connect_version, frame_lenient};
 
 use self::topics::MountedClient;
 use crate::clients::Clients;
+use crate::engine::connect::claimed_client_id;
 use crate::interface::{
     AclTrace, ControlOutput, Next, Output, Outputs, Received, TopicCounts, TraceEvent, TraceTarget,
 };
@@ -160,6 +161,16 @@ impl Tracer {
         }
     }
 
+    /// Traces a connection by the client ID in its CONNECT, which may yet be refused.
+    pub(super) fn match_connect(&mut self, clients: &Clients, key: ConnectionKey, bytes: &[u8]) {
+        let connection = clients.connections.get(key);
+        if let Some(connection) = connection.filter(|it| it.session.is_none())
+            && let Some((id, version)) = claimed_client_id(bytes).zip(connect_version(bytes))
+        {
+            self.select(key, id, connection.peer.into(), version);
+        }
+    }
+
     /// Traces a connection if it matches a target. To be called again once it has a session.
     fn match_targets(&mut self, clients: &Clients, key: ConnectionKey) {
         let Some(connection) = clients.connections.get(key) else {
@@ -167,13 +178,18 @@ impl Tracer {
         };
         let session = connection.session.and_then(|it| clients.sessions.get(it));
         let id = session.map_or("", |session| session.client.as_str());
-        if self.traced.get(&key).is_some_and(|it| *it.id == *id) {
-            return;
+        let traced = self.traced.get(&key);
+        if !traced.is_some_and(|it| session.is_none() || *it.id == *id) {
+            self.select(key, id, connection.peer.into(), connection.version);
         }
-        let (peer, version) = (SocketAddr::from(connection.peer), connection.version);
+    }
+
+    fn select(&mut self, key: ConnectionKey, id: &str, peer: SocketAddr, version: Version) {
         if self.targets.iter().any(|it| it.is(id, peer.ip())) {
             let id = id.into();
             self.traced.insert(key, TracedClient { id, peer, version });
+        } else {
+            self.forget(key);
         }
     }
 

@@ -35,8 +35,9 @@ impl TraceHandler<'_> {
 
     /// Records the sender, before the bytes of its connection are handled.
     #[cold]
-    pub(crate) fn receiving(&mut self, key: ConnectionKey) {
+    pub(crate) fn receiving(&mut self, key: ConnectionKey, bytes: &[u8]) {
         if let Some(tracer) = &mut *self.tracer {
+            tracer.match_connect(&*self.clients, key, bytes);
             tracer.receiving(&*self.clients, key);
         }
     }

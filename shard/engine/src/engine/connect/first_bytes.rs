@@ -13,7 +13,7 @@ pub(crate) fn guess_protocol(bytes: &[u8]) -> &'static str {
 }
 
 /// The client ID of a CONNECT, if the lengths that lead to it are intact.
-pub(super) fn claimed_client_id(mut packet: &[u8]) -> Option<&str> {
+pub(crate) fn claimed_client_id(mut packet: &[u8]) -> Option<&str> {
     let rest = &mut packet;
     rest.split_off_first()?;
     variable_integer(rest)?;

@@ -4,6 +4,7 @@ use core::time::Duration;
 use std::io;
 
 use axum::{Extension, Json};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use broker_integration::{ActionPreview, Difference, Integration, TestError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -21,7 +22,8 @@ const SECONDS_MAX: u64 = 30;
 #[serde(deny_unknown_fields)]
 pub(crate) struct RuleTest {
     sql: String,
-    /// `event_type`, such as `message_publish`, and any columns; the others get sample values
+    /// `event_type`, such as `message_publish` or `$bridges/<type>:<name>`, and any columns; the others get sample values.
+    /// `payload_base64` gives a binary payload
     #[schema(value_type = Object)]
     context: Map<String, Value>,
 }
@@ -37,6 +39,7 @@ pub(crate) async fn test_rule(
     Extension(integration): Extension<Integration>,
     Body(test): Body<RuleTest>,
 ) -> Result<Json<Value>, Problem> {
+    check_payload(&test.context)?;
     let tested =
         tokio::task::spawn_blocking(move || integration.catalog().test(&test.sql, test.context));
     tested
@@ -44,6 +47,16 @@ pub(crate) async fn test_rule(
         .map_err(io::Error::other)?
         .map(Json)
         .map_err(problem)
+}
+
+fn check_payload(context: &Map<String, Value>) -> Result<(), Problem> {
+    let is_valid = |it: &Value| {
+        it.as_str()
+            .is_some_and(|it| BASE64_STANDARD.decode(it).is_ok())
+    };
+    let is_valid = context.get("payload_base64").is_none_or(is_valid);
+    let refused = || Problem::bad_request("`payload_base64` is not Base64");
+    is_valid.then_some(()).ok_or_else(refused)
 }
 
 fn problem(error: TestError) -> Problem {
@@ -111,6 +124,7 @@ pub(crate) async fn preview_actions(
     Extension(integration): Extension<Integration>,
     Body(test): Body<ActionsTest>,
 ) -> Result<Json<Vec<RenderedAction>>, Problem> {
+    check_payload(&test.context)?;
     let catalog = integration.catalog();
     let preview = move || catalog.preview(&test.sql, test.context, &test.actions);
     let previews = tokio::task::spawn_blocking(preview).await;

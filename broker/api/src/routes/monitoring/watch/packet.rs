@@ -2,6 +2,7 @@
 
 use core::fmt::Write as _;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use shard_engine::TraceEvent;
@@ -25,23 +26,12 @@ pub(crate) enum PayloadEncoding {
     Text,
 }
 
-impl PayloadEncoding {
-    fn show(self, payload: &[u8], bytes_max: usize) -> Option<String> {
-        let shown = &payload[..payload.len().min(bytes_max)];
-        match self {
-            Self::Hex => Some(hex::encode(shown)),
-            Self::Hidden => None,
-            Self::Text => Some(String::from_utf8_lossy(shown).into_owned()),
-        }
-    }
-}
-
 /// A packet from or to a client
 #[derive(Debug, Default, Serialize, ToSchema)]
 #[schema(as = SeenPacket)]
 pub(crate) struct TracedPacket {
     time: String,
-    /// Empty before the client's CONNECT is accepted
+    /// Empty if the client has not named itself
     clientid: String,
     /// Address and port
     peername: String,
@@ -65,6 +55,12 @@ pub(crate) struct TracedPacket {
     /// The beginning of the payload, if requested
     #[serde(skip_serializing_if = "Option::is_none")]
     payload: Option<String>,
+    /// The same bytes in Base64, if they are not the UTF-8 that `payload` shows
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload_base64: Option<String>,
+    /// The size of the whole payload in bytes, if `payload` is only its beginning
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload_size: Option<usize>,
     /// For SUBSCRIBE and UNSUBSCRIBE
     #[serde(skip_serializing_if = "Vec::is_empty")]
     topic_filters: Vec<String>,
@@ -117,7 +113,7 @@ pub(crate) fn packets(
             ..TracedPacket::default()
         };
         if let Ok(packet) = Packet::decode_lenient(packet, event.version, reader) {
-            row.describe(&packet, |it| payload.show(it, bytes_max));
+            row.describe(&packet, payload, bytes_max);
         }
         // The packet may carry only a topic alias.
         if let Some(topic) = &event.topic {
@@ -154,7 +150,21 @@ fn name(first_byte: u8) -> &'static str {
 }
 
 impl TracedPacket {
-    fn describe(&mut self, packet: &Packet<'_>, show: impl Fn(&[u8]) -> Option<String>) {
+    fn show_payload(&mut self, payload: &[u8], encoding: PayloadEncoding, bytes_max: usize) {
+        let shown = &payload[..payload.len().min(bytes_max)];
+        self.payload = Some(match (encoding, str::from_utf8(payload)) {
+            (PayloadEncoding::Hidden, _) => return,
+            (PayloadEncoding::Hex, _) => hex::encode(shown),
+            (PayloadEncoding::Text, Ok(text)) => text[..text.floor_char_boundary(bytes_max)].into(),
+            (PayloadEncoding::Text, Err(_)) => {
+                self.payload_base64 = Some(BASE64_STANDARD.encode(shown));
+                String::from_utf8_lossy(shown).into_owned()
+            }
+        });
+        self.payload_size = (shown.len() < payload.len()).then_some(payload.len());
+    }
+
+    fn describe(&mut self, packet: &Packet<'_>, encoding: PayloadEncoding, bytes_max: usize) {
         let id = |id: PacketId| Some(id.value());
         match packet {
             Packet::Connack(connack) => self.reason_codes = vec![connack.reason.byte()],
@@ -164,7 +174,7 @@ impl TracedPacket {
                 self.qos = Some(publish.qos.bits());
                 self.retain = Some(publish.retain);
                 self.dup = Some(publish.dup);
-                self.payload = show(publish.payload);
+                self.show_payload(publish.payload, encoding, bytes_max);
             }
             Packet::Puback(ack)
             | Packet::Pubrec(ack)
@@ -221,6 +231,8 @@ pub fn packet_line(packet: &Value) -> String {
         "dup",
         "reason_codes",
         "payload",
+        "payload_base64",
+        "payload_size",
         "allowed",
         "denied",
         "missed",

@@ -45,7 +45,7 @@ function Summary({ client }: { client: Schemas["Client"] }) {
                 ? `${client.ip_address}:${client.port ?? ""}`
                 : (client.ip_address ?? client.last_ip_address ?? t("Unknown")),
             ],
-            [t("Protocol"), protocolName(client.proto_ver)],
+            [t("Protocol"), protocolName(client)],
             [t("Listener"), client.listener],
             [t("Keep alive"), client.keepalive === undefined ? undefined : `${client.keepalive} s`],
             client.connected

@@ -8,4 +8,6 @@ export const ClientLink = ({ id = "", tab, label = id }: { id?: string; tab?: st
   </Link>
 );
 
-export const protocolName = (version?: number) => ({ 3: "MQTT 3.1", 4: "MQTT 3.1.1", 5: "MQTT 5" })[version ?? 0];
+/** A gateway's client has the MQTT version of the gateway's own connection. */
+export const protocolName = ({ proto_name: name = "MQTT", proto_ver: level = 0 }) =>
+  ["MQTT", "MQIsdp"].includes(name) ? { 3: "MQTT 3.1", 4: "MQTT 3.1.1", 5: "MQTT 5" }[level] : name;

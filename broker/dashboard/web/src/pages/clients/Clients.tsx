@@ -129,7 +129,7 @@ export function Clients() {
             [t("Username"), (row) => row.username ?? (row.connected ? undefined : <StoredUsername {...row} />)],
             [t("Status"), (row) => <Presence connected={row.connected} />],
             [t("IP address"), (row) => <Mono>{row.ip_address ?? row.last_ip_address ?? t("Unknown")}</Mono>],
-            nodes.length > 1 ? [t("Node"), (row) => row.node] : [t("Protocol"), (row) => protocolName(row.proto_ver)],
+            nodes.length > 1 ? [t("Node"), (row) => row.node] : [t("Protocol"), (row) => protocolName(row)],
             [t("Subscriptions"), (row) => count(row.subscriptions_cnt), "number"],
             [
               t("Queued"),

@@ -9,7 +9,7 @@ import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { Add, Command, confirm, Delete, Edit, IconCommand } from "../../ui/controls";
 import { useTabs } from "../../ui/filters";
-import { bytes, count, duration, time } from "../../ui/format";
+import { localTimeToIso, bytes, count, duration, time } from "../../ui/format";
 import { Card, Mono, Page, Status } from "../../ui/layout";
 import { approve, notify, openDialog, perform } from "../../ui/overlays";
 import { usePaging } from "../../ui/paging";
@@ -72,7 +72,7 @@ function Messages({ route, name }: { route: `/${Kind}/{name}/messages` | typeof 
   const [range] = useDebouncedValue(inputs, 250);
   const [shown, show] = useState<number>();
   const { byCursor, pager } = usePaging(range);
-  const messages = useGet(route, { path: { name }, query: { ...range, ...byCursor } });
+  const messages = useGet(route, { path: { name }, query: { ...range, start: range.start && localTimeToIso(range.start), ...byCursor } });
   const input = (key: keyof typeof inputs, label: string, placeholder: string) => (
     <TextInput
       className="grow"

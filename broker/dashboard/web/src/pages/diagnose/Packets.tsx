@@ -6,7 +6,7 @@ import { readLines } from "../../api/lines";
 import { t } from "../../locale/translate";
 import { Command } from "../../ui/controls";
 import { Filter, useParam } from "../../ui/filters";
-import { bytes, time } from "../../ui/format";
+import { bytes, fromBase64, hex, time } from "../../ui/format";
 import { Banner, Card, Mono, Page, Tags } from "../../ui/layout";
 import { Table } from "../../ui/Table";
 import { ClientLink } from "../clients/ClientLink";
@@ -18,10 +18,16 @@ export const selectors = () => [
   { value: "ip_address", label: t("IP address") },
 ];
 
+const reasonCode = (code: number) => `0x${code.toString(16).toUpperCase().padStart(2, "0")}`;
+
+const payloadOf = ({ payload, payload_base64: binary, payload_size: size }: Schemas["SeenPacket"]) =>
+  payload && (binary ? hex(fromBase64(binary)) : payload) + (size ? " …" : "");
+
 export function Packets() {
   const [by, setBy] = useParam("by", "topic");
   const [value] = useParam("value");
-  const [watched, watch] = useState<string>();
+  const [isRunning, setRunning] = useState(false);
+  const watched = isRunning && value ? url`/watch?${by}=${value}&payload=true` : undefined;
   const [failure, setFailure] = useState<string>();
   const { items, add, clear } = useRecent<Schemas["SeenPacket"]>();
   useEffect(() => {
@@ -30,15 +36,15 @@ export function Packets() {
     const end = (error?: unknown) => {
       if (abort.signal.aborted) return;
       if (error) setFailure(messageOf(error));
-      watch(undefined);
+      setRunning(false);
     };
+    clear();
     readLines(watched, abort.signal, add).then(end, end);
     return () => abort.abort();
-  }, [watched, add]);
+  }, [watched, add, clear]);
   const start = () => {
-    clear();
     setFailure(undefined);
-    watch(url`/watch?${by}=${value}&payload=true`);
+    setRunning(true);
   };
   return (
     <Page
@@ -54,7 +60,7 @@ export function Packets() {
         />
         <Filter name="value" label={t("Value")} />
         {watched ? (
-          <Command forViewers label={t("Stop")} icon={<CircleStop />} onClick={() => watch(undefined)} />
+          <Command forViewers label={t("Stop")} icon={<CircleStop />} onClick={() => setRunning(false)} />
         ) : (
           <Command forViewers primary label={t("Start")} icon={<Play />} disabled={!value} onClick={start} />
         )}
@@ -83,8 +89,9 @@ export function Packets() {
             ],
             [t("Topic"), (row) => <Mono>{row.topic ?? row.topic_filters?.join(", ")}</Mono>],
             ["QoS", (row) => row.qos],
+            [t("Reason code"), (row) => <Mono>{row.reason_codes?.map(reasonCode).join(", ")}</Mono>],
             [t("Size"), (row) => bytes(row.size), "number"],
-            [t("Payload"), (row) => <Mono>{row.payload}</Mono>],
+            [t("Payload"), (row) => <Mono>{payloadOf(row)}</Mono>],
           ]}
         />
       </Card>

@@ -6,7 +6,7 @@ import { keywords } from "../../locale/keywords";
 import { t } from "../../locale/translate";
 import { Add, Delete, IconCommand } from "../../ui/controls";
 import { bytes, time } from "../../ui/format";
-import { Card, CodeBlock, Health, Mono, Page } from "../../ui/layout";
+import { Banner, Card, CodeBlock, Health, Mono, Page } from "../../ui/layout";
 import { openDialog, perform } from "../../ui/overlays";
 import { Empty, Loaded } from "../../ui/states";
 import { QueryTable } from "../../ui/Table";
@@ -16,14 +16,21 @@ const TAIL_BYTES = 32_768;
 const sizeOf = (trace: Schemas["Trace"]) => Object.values(trace.log_size).reduce((sum, size) => sum + size, 0);
 
 function Tail({ trace }: { trace: Schemas["Trace"] }) {
-  const log = useGet("/trace/{name}/log", {
-    path: { name: trace.name },
-    query: { position: Math.max(0, sizeOf(trace) - TAIL_BYTES), bytes: TAIL_BYTES },
-  });
+  const position = Math.max(0, sizeOf(trace) - TAIL_BYTES);
+  const log = useGet("/trace/{name}/log", { path: { name: trace.name }, query: { position, bytes: TAIL_BYTES } });
   return (
-    <Loaded query={log}>
-      {({ items }) => (items ? <CodeBlock>{items}</CodeBlock> : <Empty>{t("No data yet.")}</Empty>)}
-    </Loaded>
+    <>
+      {position > 0 && (
+        <Banner tone="warn">
+          {t("The last {part} of {size}. Download the trace to read all of it.", { part: bytes(TAIL_BYTES), size: bytes(sizeOf(trace)) })}
+        </Banner>
+      )}
+      <Loaded query={log}>
+        {({ items }) =>
+          items ? <CodeBlock>{position > 0 ? items.replace(/^.*\n/, "") : items}</CodeBlock> : <Empty>{t("No data yet.")}</Empty>
+        }
+      </Loaded>
+    </>
   );
 }
 

@@ -13,5 +13,6 @@ export function useRecent<T>() {
   const add = useCallback((more: T[]) => {
     buffer.current = [...more.toReversed(), ...buffer.current].slice(0, RECENT_MAX);
   }, []);
-  return { items, add, clear: () => (buffer.current = []) };
+  const clear = useCallback(() => void (buffer.current = []), []);
+  return { items, add, clear };
 }

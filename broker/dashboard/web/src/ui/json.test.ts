@@ -1,0 +1,15 @@
+import { expect, test } from "vitest";
+import { localTimeToIso, plain } from "./format";
+import { readJson, writeJson } from "./json";
+
+test("integers above 2^53 keep their digits, and text stays text", () => {
+  const text = String.raw`{"a":[9007199254740993,-18446744073709551615,1.5,7],"b":"\" 9007199254740993"}`;
+  expect(writeJson(readJson(text))).toBe(text);
+  expect(plain(readJson("9007199254740993"))).toBe("9007199254740993");
+});
+
+test("a time without a zone is local", () => {
+  expect(localTimeToIso("2027-01-31 08:30")).toBe(new Date(2027, 0, 31, 8, 30).toISOString());
+  expect(localTimeToIso("2027-01-31")).toBe(new Date(2027, 0, 31).toISOString());
+  for (const other of ["17", "-1h", "2027-01-31T08:30:00Z", "2027-13-45"]) expect(localTimeToIso(other)).toBe(other);
+});
