@@ -4,6 +4,7 @@ import { BASE_PATH } from "../base";
 import { describeError } from "../locale/errors";
 import { loadBrokerTexts, t } from "../locale/translate";
 import { readJson, writeJson } from "../ui/json";
+import { describeChange } from "./differences";
 import { noteFailedNodes } from "./failedNodes";
 import type { components, paths } from "./schema";
 import { expired, expireSession, session } from "./session";
@@ -49,8 +50,11 @@ const segment = (name: unknown) => String(name).replace(/^\uFFFF*\.\.?$/, "\uFFF
 
 export const isNotFound = (error: unknown): error is ApiError => error instanceof ApiError && error.status === 404;
 
-/** The `ETag` of each document that `send` has read or written. */
-const tags = new WeakMap<object, string>();
+/** The `ETag` of each document that `send` has read or written, and where it can be read again. */
+const tags = new WeakMap<object, { tag: string; path?: string }>();
+
+/** The document behind each result of `ifMatch`. */
+const bases = new WeakMap<object, object>();
 
 const isDocument = (value: unknown): value is object => typeof value === "object" && value !== null;
 
@@ -63,12 +67,25 @@ export function inheritTag<T>(copy: T, original: unknown): T {
 
 /** The header that makes a write fail with 412 if `basis`, a result of `send`, is no longer current. */
 export function ifMatch(basis?: object): Record<string, string> {
-  const tag = basis && tags.get(basis);
-  return tag ? { "If-Match": tag } : {};
+  const tag = basis && tags.get(basis)?.tag;
+  if (!tag) return {};
+  const headers = { "If-Match": tag };
+  bases.set(headers, basis);
+  return headers;
 }
 
 const staleText = () => t("Someone else has changed this since you opened it. Nothing was saved. Open it again.");
-export const staleError = () => new ApiError(412, staleText());
+export const staleError = (change = "") => new ApiError(412, [staleText(), change].filter(Boolean).join(" "));
+
+/** Says what someone else has changed in `basis`. Once the user has seen that, saving again replaces it. */
+async function conflict(basis?: object) {
+  const path = basis && tags.get(basis)?.path;
+  const current = path && (await find<object>(path).catch(() => undefined));
+  const change = current && describeChange(basis, current);
+  if (!change) return staleError();
+  inheritTag(basis, current);
+  return new ApiError(412, t("Someone else has changed this since you opened it: {change}. Nothing was saved. Save again to replace their change.", { change }));
+}
 
 /** The header of a change that the user knows to end authentication or the ACL. */
 export const OPEN_ACCESS = { "Skein-Confirm": "open-access" };
@@ -151,11 +168,13 @@ export async function send<T = unknown>(
     body === undefined
       ? { headers }
       : { body: writeJson(body), headers: { ...headers, "Content-Type": "application/json" } };
-  const response = await checkedFetch(new Request(BASE + path, { method, ...content }));
+  const response = await checkedFetch(new Request(BASE + path, { method, ...content })).catch(async (error: unknown) => {
+    throw error instanceof ApiError && error.status === 412 && bases.has(headers) ? await conflict(bases.get(headers)) : error;
+  });
   const text = await response.text();
   const document = (text ? readJson(text) : null) as T;
   const tag = response.headers.get("ETag");
-  if (tag && isDocument(document)) tags.set(document, tag);
+  if (tag && isDocument(document)) tags.set(document, { tag, path: method === "POST" ? undefined : path });
   return document;
 }
 
@@ -168,7 +187,8 @@ export async function readForUpdate<T extends object = Json>(path: string) {
 /** Reads a resource that a list has shown, for its tag. Throws if the `part` that will be replaced has changed since. */
 export async function readUnchanged<T extends object>(path: string, shown: unknown, part: (current: T) => unknown) {
   const current = await find<T>(path);
-  if (!current || JSON.stringify(part(current)) !== JSON.stringify(shown)) throw staleError();
+  if (!current) throw staleError();
+  if (JSON.stringify(part(current)) !== JSON.stringify(shown)) throw staleError(describeChange(shown, part(current)));
   return current;
 }
 

@@ -8,7 +8,7 @@ import { plain, time } from "../../ui/format";
 import { Banner, Card, Mono, Page } from "../../ui/layout";
 import { approve, perform } from "../../ui/overlays";
 import { QueryTable } from "../../ui/Table";
-import { differences } from "./differences";
+import { differences } from "../../api/differences";
 
 /** The keys that a rollback leaves as they are. */
 const ACCOUNTS = /^(api\.key_file|api\.keys|dashboard\.users)(\.|$)/;

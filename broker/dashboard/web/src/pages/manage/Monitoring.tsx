@@ -1,5 +1,5 @@
 import { Download } from "lucide-react";
-import { download, send, type Json } from "../../api/client";
+import { download, ifMatch, readUnchanged, send, type Json } from "../../api/client";
 import { useDocument } from "../../api/queries";
 import { canWrite } from "../../api/session";
 import { BASE_PATH } from "../../base";
@@ -16,8 +16,13 @@ function Section({ section, fields }: { section: string; fields: Field[] }) {
   const settings = useDocument<Json>(`/configs/${section}`);
   const submit = async (request: Json) => {
     const changed = Object.entries(changedValues(fields, settings.data, request));
-    if (changed.length > 0)
-      await send("PUT", "/configs", Object.fromEntries(changed.map(([name, value]) => [`${section}.${name}`, value])));
+    if (changed.length > 0) {
+      // The tag is that of the whole configuration, so it is read before the section is compared.
+      const basis = await send<object>("GET", "/configs");
+      await readUnchanged(`/configs/${section}`, settings.data, (current) => current);
+      const values = Object.fromEntries(changed.map(([name, value]) => [`${section}.${name}`, value]));
+      await send("PUT", "/configs", values, ifMatch(basis));
+    }
     await settings.refetch();
     notify(t("Saved"));
   };

@@ -4,7 +4,7 @@ import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { approve } from "../../ui/overlays";
 import { Changes, Preview } from "./ConfigHistory";
-import { differences } from "./differences";
+import { differences } from "../../api/differences";
 
 async function submit({ file, prune }: { file: File; prune: boolean }) {
   const body = { config: await file.text(), prune };

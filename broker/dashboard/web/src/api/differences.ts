@@ -1,0 +1,44 @@
+import { isObject } from "../forms/fields";
+import { t } from "../locale/translate";
+import { plain } from "../ui/format";
+
+export interface Difference {
+  key: string;
+  before?: unknown;
+  after?: unknown;
+}
+
+/** Narrows the change of a document, such as a rule, to the fields that differ. */
+export function differences({ key, before, after }: Difference): Difference[] {
+  if (!isObject(before) || !isObject(after))
+    return JSON.stringify(before) === JSON.stringify(after) ? [] : [{ key, before, after }];
+  return Object.keys({ ...before, ...after }).flatMap((name) =>
+    differences({ key: `${key}.${name}`, before: before[name], after: after[name] }),
+  );
+}
+
+/** The fields that change without an edit. */
+const LIVE_FIELD = /(^|\.)(last_modified_at|versions|warnings|(node_)?status(_reason)?|last_failure|usage|metrics)(\.|$)/;
+
+const SHOWN_MAX = 5;
+const VALUE_LENGTH_MAX = 200;
+
+/** Turns lists of objects into objects, so that their items are compared by name. */
+function keyed(value: unknown): unknown {
+  if (isObject(value)) return Object.fromEntries(Object.entries(value).map(([name, it]) => [name, keyed(it)]));
+  if (!Array.isArray(value) || !value.every(isObject)) return value;
+  return Object.fromEntries(value.map((it, index) => [plain(it.id ?? it.key ?? it.name ?? index + 1), keyed(it)]));
+}
+
+function shown(value: unknown) {
+  const text = value == null ? t("Not set") : plain(value);
+  return text.length > VALUE_LENGTH_MAX ? `${text.slice(0, VALUE_LENGTH_MAX)}…` : text;
+}
+
+/** What someone else has changed in a document, such as `qos: 0 → 1`. */
+export function describeChange(before: unknown, after: unknown): string {
+  const all = differences({ key: "", before: keyed(before), after: keyed(after) })
+    .filter(({ key }) => !LIVE_FIELD.test(key))
+    .map((it) => `${it.key && `${it.key.slice(1)}: `}${shown(it.before)} → ${shown(it.after)}`);
+  return [...all.slice(0, SHOWN_MAX), ...(all.length > SHOWN_MAX ? ["…"] : [])].join("; ");
+}
