@@ -7,6 +7,9 @@ import io
 import json
 import queue
 import re
+import select
+import socket
+import socketserver
 import subprocess
 import threading
 import urllib.parse
@@ -538,6 +541,61 @@ def test_a_binary_payload_arrives_unchanged(database, start):
     bridge.finishes(2)
     stored = [row["data"] for row in database.rows()]
     assert stored == ([f"\\x{payload.hex()}" for payload in payloads] if is_postgresql else payloads)
+
+
+@each(ClickHouse)
+def test_text_stays_text_in_an_expression_and_a_wrong_type_fails_alone(database, start):
+    sql = "INSERT INTO readings VALUES (toUInt64(${timestamp} / 1000), '${clientid}', 0-${temp}, concat(${note}, ''))"
+    temps = [-at for at in range(len(HOSTILE))]
+    bridge = database.bridge(start, action=one_batch(len(temps) + 1) | {"parameters.sql": sql})
+    bridge.publish([*temps, "length('x')"], [*HOSTILE, "ok"], "c'),(\\")
+    bridge.finishes(len(temps), failed=1)
+    assert database.readings() == [(temp, "c'),(\\", note) for temp, note in enumerate(HOSTILE)]
+
+
+@contextlib.contextmanager
+def losing_the_answer(port: int, marker: bytes):
+    """Relays to `port`, but closes the connection at the answer to the first request with `marker`. Yields its port."""
+    lost = []
+
+    class Handler(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            with contextlib.suppress(OSError), socket.create_connection((HOST, port)) as server:
+                peers = {self.request: server, server: self.request}
+                while True:
+                    source = select.select(list(peers), [], [])[0][0]
+                    if not (data := source.recv(1 << 16)) or source in lost:
+                        return
+                    if marker in data and not lost:
+                        lost.append(server)
+                    peers[source].sendall(data)
+
+    with socketserver.ThreadingTCPServer((HOST, 0), Handler) as relay:
+        relay.daemon_threads = True
+        threading.Thread(target=relay.serve_forever, args=(0.05,), daemon=True).start()
+        yield relay.server_address[1]
+        relay.shutdown()
+    assert lost
+
+
+@each(MongoDb)
+@pytest.mark.parametrize(
+    "options",
+    [{"timeseries": {"timeField": "time"}}, {"clusteredIndex": {"key": {"_id": 1}, "unique": True}}],
+    ids=["series", "clustered"],
+)
+def test_a_dated_document_whose_answer_is_lost_is_stored_once(database, start, options):
+    database.drop()
+    with database.server.admin() as client:
+        client.mqtt.create_collection("readings", **options)
+    sql = 'SELECT mongo_date(payload.temp) AS time FROM "sensors/#" '
+    text = example(database.heading) + f'rule_engine.rules.readings.sql = """{sql}"""\n'
+    with losing_the_answer(database.server.port, b"\x02insert\0") as port:
+        connector = database.settings() | {database.address_key: f"{HOST}:{port}"}
+        bridge = Bridge(start, text, database.kind, connector, one_batch(2) | {"parameters.payload_template": ""})
+        bridge.publish([1000, 2000])
+        bridge.finishes(2)
+    assert sorted(row["time"].second for row in database.rows()) == [1, 2]
 
 
 @each(InfluxDb)
