@@ -115,8 +115,14 @@ impl MongoDbAction {
             newest_ms: run.iter().map(|it| it.created_ms).max().unwrap_or(0),
             unconfirmed_ms: &self.unconfirmed_ms,
         };
-        let insert = collection.insert_many(documents).ordered(false);
-        if let Err(error) = insert.session(request).await {
+        let insert = collection.insert_many(documents.clone()).ordered(false);
+        let mut failed = insert.session(request).await.err();
+        // Some compatible servers have no sessions. Nothing has been sent then.
+        let kind = failed.as_ref().map(|error| &*error.kind);
+        if matches!(kind, Some(ErrorKind::SessionsNotSupported)) {
+            failed = collection.insert_many(documents).ordered(false).await.err();
+        }
+        if let Some(error) = failed {
             record_results(&error.kind, &mut pending)?;
         }
         unanswered.clear();
