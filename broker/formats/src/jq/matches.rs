@@ -8,15 +8,27 @@ use regex::{Captures, Match, Regex, RegexBuilder};
 
 use crate::limits::JQ_REGEXES_MAX;
 
+/// The POSIX classes that the library limits to ASCII.
+const CLASSES: [(&str, &str); 7] = [
+    ("[:alnum:]", r"[\p{Alphabetic}\d]"),
+    ("[:alpha:]", r"[\p{Alphabetic}]"),
+    ("[:digit:]", r"[\d]"),
+    ("[:lower:]", r"[\p{Lowercase}]"),
+    ("[:space:]", r"[\s]"),
+    ("[:upper:]", r"[\p{Uppercase}]"),
+    ("[:word:]", r"[\w]"),
+];
+
 thread_local! {
     /// By pattern and flags.
     static COMPILED: RefCell<BTreeMap<(String, String), Regex>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// The array of the objects that `match(pattern; flags)` gives for `text`.
-pub(super) fn matches(text: &str, pattern: &str, flags: &str) -> Result<Val, String> {
+/// The array of the objects that `match(pattern; flags)` gives for `text`, unless the pattern or a flag is invalid or not
+/// supported.
+pub(super) fn matches(text: &str, pattern: &str, flags: &str) -> Option<Val> {
     if !flags.chars().all(|flag| "gimnpsx".contains(flag)) {
-        return Err(format!("{flags} is not a valid modifier string"));
+        return None;
     }
     // In jq, `$` also matches before a final line break.
     let is_line = text.find('\n').is_some_and(|at| at + 1 == text.len());
@@ -29,18 +41,22 @@ pub(super) fn matches(text: &str, pattern: &str, flags: &str) -> Result<Val, Str
             }
             compiled.insert(key.clone(), compile(pattern, &key.1)?);
         }
-        Ok(find(&compiled[&key], text, flags))
+        Some(find(&compiled[&key], text, flags))
     })
 }
 
-fn compile(pattern: &str, options: &str) -> Result<Regex, String> {
-    RegexBuilder::new(pattern)
+fn compile(pattern: &str, options: &str) -> Option<Regex> {
+    let mut pattern = pattern.to_owned();
+    for (class, unicode) in CLASSES {
+        pattern = pattern.replace(class, unicode);
+    }
+    RegexBuilder::new(&pattern)
         .case_insensitive(options.contains('i'))
         .ignore_whitespace(options.contains('x'))
         .dot_matches_new_line(options.contains(['m', 'p']))
         .multi_line(options.contains('$'))
         .build()
-        .map_err(|error| error.to_string())
+        .ok()
 }
 
 fn find(regex: &Regex, text: &str, flags: &str) -> Val {

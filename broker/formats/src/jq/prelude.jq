@@ -12,7 +12,9 @@ def __product($r):
   elif isnumber and ($r | isstring) then . as $count | $r | __product($count)
   else . * $r end;
 def __quotient($r): if $r == 0 and isnumber then __fail("cannot be divided by zero") else . / $r end;
-def __remainder($r): if isnumber and ($r | isnumber) then __truncate % ($r | __truncate) else . % $r end;
+def __integer: if . > 9223372036854775807 then 9223372036854775807 elif isnan then . else [__truncate, -9223372036854775808] | max end;
+def __remainder($r): if isnumber and ($r | isnumber) then __integer % ($r | __integer) else . % $r end;
+def __default(l; r): (l | select(.)) // r;
 def __add(l; r): r as $r | l | . + $r;
 def __subtract(l; r): r as $r | l | . - $r;
 def __multiply(l; r): r as $r | l | __product($r);
@@ -41,9 +43,11 @@ def __at($key):
   else .[$key | if isnumber then __truncate end] end;
 def __index(container; key): key as $key | container | __at($key);
 def __try_index(container; key): key as $key | container | try __at($key);
+def __all_items: if isobject then error("cannot index object with 0") else {start: 0} end;
 def __path($path): $path | if isarray then . else __fail("is not a path") end;
 def getpath($path): reduce __path($path)[] as $key (.; __at($key));
-def setpath($path; $value):
+def setpath(path; value):
+  value as $value | __path(path) as $path |
   def set($depth):
     if $depth == ($path | length) then $value
     else
@@ -53,7 +57,7 @@ def setpath($path; $value):
       | if isarray or (isobject and ($key | isstring)) then .[$key] |= set($depth + 1)
         else error("cannot index \(type) with \($key | tojson)") end
     end;
-  __path($path) as $path | set(0);
+  set(0);
 def delpaths($paths):
   def remove($keys):
     if $keys == [] then .
@@ -90,13 +94,14 @@ def __update_default(l; r): r as $r | __update(l; . // $r);
 # Text. `tojson` writes numbers as jq does.
 def tostring: if isstring then . else tojson end;
 def __fromjson: fromjson;
-def fromjson: [__fromjson] as $values | if ($values | length) == 1 then $values[0] else __fail("is not one JSON value") end;
+def fromjson: if __is_json then __fromjson else __fail("is not JSON") end;
+def toboolean: if . == true or . == "true" then true elif . == false or . == "false" then false else __fail("is not a boolean") end;
 def tonumber:
   if isnumber then .
   elif isstring and __matches("^\\s*[-+]?([0-9]+\\.?[0-9]*|\\.[0-9]+)([eE][-+]?[0-9]+)?\\s*$"; "") != [] then
     __matches("([-+]?)([0-9]*)(?:\\.([0-9]*))?(\\S*)\\s*$"; "")[0].captures | map(.string)
     | (.[0] | ltrimstr("+")) + (if .[1] == "" then "0" else .[1] end) + (if .[2] then ".\(.[2])0" else "" end) + .[3]
-    | fromjson
+    | __fromjson
   else __fail("cannot be parsed as a number") end;
 def __implode: implode;
 def implode: map(if isnumber then floor end) | __implode;
@@ -147,8 +152,7 @@ def map_values(f): __update(.[]; f);
 def walk(f): def visit: if isobject then map_values(visit) elif isarray then map(visit) end | f; visit;
 def from_entries:
   reduce .[] as $entry ({};
-    .[__key($entry | .key // .k // .name // .Name // .K // .Key)] =
-      ($entry | if has("value") then .value elif has("v") then .v else .Value end));
+    . + ($entry | {(__key(.key // .Key // .name // .Name)): (if has("value") then .value else .Value end)}));
 def with_entries(f): to_entries | map(f) | from_entries;
 def __has($key): has($key);
 def has($key):
@@ -157,7 +161,8 @@ def has($key):
   else __fail("cannot have the key \($key | tojson)") end;
 def in(container): . as $key | container | has($key);
 def __contains($part): contains($part);
-def contains($part): if type == ($part | type) then __contains($part) else __fail("cannot contain \($part | tojson)") end;
+def __kind: if isboolean then . else type end;
+def contains($part): if __kind == ($part | __kind) then __contains($part) else __fail("cannot contain \($part | tojson)") end;
 def inside(whole): . as $part | whole | contains($part);
 def __indices($part): indices($part);
 def indices($part): if . != null then __indices($part) end;
@@ -194,8 +199,17 @@ def nth($n; f): first(skip($n; f));
 # Numbers and times
 def gamma: lgamma;
 def nearbyint: rint;
+def __ldexp($x; $exponent): ldexp($x; $exponent);
+def ldexp(x; $exponent): __ldexp(x; $exponent | __truncate);
 def __mktime: mktime;
 def mktime: map(__whole) | __mktime | floor;
+def __format($format): $format | split("%%") | map(__replace("%c"; "%a %b %e %T %Y") | __replace("%x"; "%D")) | join("%%");
+def __strftime($format): strftime($format);
+def strftime($format): __strftime(__format($format));
+def __strflocaltime($format): strflocaltime($format);
+def strflocaltime($format): __strflocaltime(__format($format));
+def fromdateiso8601: strptime("%Y-%m-%dT%H:%M:%SZ") | mktime;
+def fromdate: fromdateiso8601;
 def todateiso8601: strftime("%Y-%m-%dT%H:%M:%SZ");
 def todate: todateiso8601;
 

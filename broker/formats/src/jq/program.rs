@@ -1,11 +1,13 @@
 //! A jq program, compiled and run by `jaq`. Nothing here bounds its time or its memory.
 
+use jaq_core::box_iter::box_once;
 use jaq_core::data::JustLut;
 use jaq_core::load::parse::Def;
 use jaq_core::load::{self, Arena, File, Loader};
 use jaq_core::native::{Fun, bome, v};
-use jaq_core::{Compiler, Ctx, Filter, Native, Vars};
+use jaq_core::{Compiler, Ctx, Exn, Filter, Native, Vars};
 use jaq_json::{Error, Num, Val};
+use serde::de::IgnoredAny;
 use shard_rules::limits::{JSON_BYTES_MAX, JSON_DEPTH_MAX};
 
 use super::matches::matches;
@@ -13,6 +15,10 @@ use super::rewrite::rewrite;
 
 /// The definition that holds the rewritten program, because `jaq` loads a program only from text.
 const MAIN: &str = "__main";
+
+/// The exit code for a regular expression that cannot be compiled. It may be valid in jq, so `try` must not catch this.
+const BAD_REGEX: i32 = i32::MIN;
+const BAD_REGEX_MESSAGE: &str = "a regular expression or its flags are invalid or not supported, such as look-around or a backreference";
 
 pub(super) struct Program(Filter<JustLut<Val>>);
 
@@ -54,6 +60,7 @@ impl Program {
                 Err(Ok(error)) => return Err(error.to_string()),
                 Err(Err(exception)) => match exception.get_halt() {
                     Ok(0) => break,
+                    Ok(BAD_REGEX) => return Err(BAD_REGEX_MESSAGE.to_owned()),
                     _ => return Err("the program halted with an error".to_owned()),
                 },
             };
@@ -66,7 +73,7 @@ impl Program {
 }
 
 /// These come before `jaq`'s functions of the same names.
-fn own_functions() -> [Fun<JustLut<Val>>; 2] {
+fn own_functions() -> [Fun<JustLut<Val>>; 3] {
     let to_json = Native::<JustLut<Val>>::new(|(_, value)| {
         let mut json = String::new();
         let written = write(&mut json, &value, 0).map_err(Error::str);
@@ -74,13 +81,24 @@ fn own_functions() -> [Fun<JustLut<Val>>; 2] {
     });
     let find = Native::<JustLut<Val>>::new(|(mut context, value)| {
         let (flags, pattern) = (context.pop_var(), context.pop_var());
-        let found = match (text(&value), text(&pattern), text(&flags)) {
-            (Some(value), Some(pattern), Some(flags)) => matches(value, pattern, flags),
-            _ => Err(format!("{value} cannot be matched with {pattern}")),
+        let (Some(value), Some(pattern), Some(flags)) =
+            (text(&value), text(&pattern), text(&flags))
+        else {
+            let message = format!("{value} cannot be matched with {pattern}");
+            return bome(Err(Error::str(message)));
         };
-        bome(found.map_err(Error::str))
+        box_once(matches(value, pattern, flags).ok_or_else(|| Exn::halt(BAD_REGEX)))
     });
-    [("tojson", v(0), to_json), ("__matches", v(2), find)]
+    // `jaq` reads a superset of JSON.
+    let is_json = Native::<JustLut<Val>>::new(|(_, value)| {
+        let parsed = text(&value).map(serde_json::from_str::<IgnoredAny>);
+        bome(Ok(Val::from(matches!(parsed, Some(Ok(_))))))
+    });
+    [
+        ("tojson", v(0), to_json),
+        ("__matches", v(2), find),
+        ("__is_json", v(0), is_json),
+    ]
 }
 
 fn text(value: &Val) -> Option<&str> {

@@ -3,7 +3,7 @@
 use core::mem::take;
 
 use jaq_core::load::lex::StrPart;
-use jaq_core::load::parse::{BinaryOp, Term};
+use jaq_core::load::parse::{BinaryOp, Pattern, Term};
 use jaq_core::ops::{Cmp, Math};
 use jaq_core::path::{Opt, Part, Path};
 
@@ -17,6 +17,11 @@ pub(super) fn rewrite(term: Node<'_>) -> Node<'_> {
         Term::Arr(items) => Term::Arr(items.map(|it| Box::new(rewrite(*it)))),
         Term::Obj(members) => Term::Obj(members.into_iter().map(member).collect()),
         Term::Neg(inner) => Term::Neg(Box::new(rewrite(*inner))),
+        Term::BinOp(left, BinaryOp::Pipe(bound), right) => Term::BinOp(
+            Box::new(rewrite(*left)),
+            BinaryOp::Pipe(bound.map(destructure)),
+            Box::new(rewrite(*right)),
+        ),
         Term::BinOp(left, operator, right) => {
             let (left, right) = (rewrite(*left), rewrite(*right));
             match definition(&operator) {
@@ -28,7 +33,7 @@ pub(super) fn rewrite(term: Node<'_>) -> Node<'_> {
         Term::Fold(name, source, pattern, arguments) => Term::Fold(
             name,
             Box::new(rewrite(*source)),
-            pattern,
+            destructure(pattern),
             fold(name, arguments),
         ),
         Term::TryCatch(body, handler) => Term::TryCatch(
@@ -57,9 +62,10 @@ pub(super) fn rewrite(term: Node<'_>) -> Node<'_> {
 
 const fn definition(operator: &BinaryOp<&str>) -> Option<&'static str> {
     Some(match operator {
-        BinaryOp::Pipe(_) | BinaryOp::Comma | BinaryOp::Alt | BinaryOp::Or | BinaryOp::And => {
+        BinaryOp::Pipe(_) | BinaryOp::Comma | BinaryOp::Or | BinaryOp::And => {
             return None;
         }
+        BinaryOp::Alt => "__default",
         BinaryOp::Math(Math::Add) => "__add",
         BinaryOp::Math(Math::Sub) => "__subtract",
         BinaryOp::Math(Math::Mul) => "__multiply",
@@ -108,6 +114,25 @@ fn member<'s>((key, value): (Node<'s>, Option<Node<'s>>)) -> (Node<'s>, Option<N
     match value.map(rewrite) {
         Some(value) if !is_literal(&key) => (Term::Call("__key", vec![key]), Some(value)),
         value => (key, value),
+    }
+}
+
+/// A key in a pattern is evaluated with the value that it indexes, so it can refuse an object in place of an array.
+fn destructure(pattern: Pattern<&str>) -> Pattern<&str> {
+    match pattern {
+        Pattern::Var(_) => pattern,
+        Pattern::Arr(items) => {
+            let items = Pattern::Arr(items.into_iter().map(destructure).collect());
+            Pattern::Obj(vec![(Term::Call("__all_items", Vec::new()), items)])
+        }
+        Pattern::Obj(members) => {
+            let members = members.into_iter();
+            Pattern::Obj(
+                members
+                    .map(|it| (rewrite(it.0), destructure(it.1)))
+                    .collect(),
+            )
+        }
     }
 }
 
