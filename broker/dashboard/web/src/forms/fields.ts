@@ -1,7 +1,6 @@
 /** Forms as data: what a field is, and how its input becomes a request. */
 import type { Json } from "../api/client";
 import { t } from "../locale/translate";
-import { plain } from "../ui/format";
 import { readJson, writeJson } from "../ui/json";
 import type { Option } from "../ui/filters";
 import { plain } from "../ui/format";
