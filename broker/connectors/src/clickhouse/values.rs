@@ -47,40 +47,48 @@ impl Values {
         Ok(Self { parts, fields })
     }
 
-    /// Outside of quotes, a string that is valid JSON is inserted as that value, as in a JSON template.
     pub(super) fn render(&self, output: &Output<'_>) -> Result<String, String> {
         let (mut sql, mut fields) = (String::new(), self.fields.iter());
-        let mut next = || match fields.next() {
-            Some(field) => Datum::of(field, output)?.into_text(),
-            None => Ok(None),
+        let mut next = || {
+            fields
+                .next()
+                .map_or(Ok(Datum::Missing), |it| Datum::of(it, output))
         };
         for part in &self.parts {
             let (Part::Code(text) | Part::String(text)) = part;
             if text == "'\0'" {
-                sql.push_str(&literal(&Value::from(next()?)));
+                sql.push_str(&literal(&Value::from(next()?.into_text()?)));
                 continue;
             }
             let mut pieces = text.split(HOLE);
             sql.push_str(pieces.next().unwrap_or_default());
             for piece in pieces {
-                let value = next()?.unwrap_or_else(|| "null".to_owned());
                 if matches!(part, Part::String(_)) {
-                    sql.push_str(&escape(&value));
+                    let value = next()?.into_text()?;
+                    sql.push_str(&escape(value.as_deref().unwrap_or("null")));
                 } else {
-                    let constant = match serde_json::from_str::<Value>(&value) {
-                        // Its own digits, which may be more than a float has.
-                        Ok(Value::Number(_)) => value,
-                        Ok(json) => literal(&json),
-                        Err(_) => literal(&Value::String(value)),
-                    };
                     // The spaces keep `1-${n}` from becoming a comment.
-                    sql.extend([" ", constant.as_str(), " "]);
+                    sql.extend([" ", unquoted(next()?)?.as_str(), " "]);
                 }
                 sql.push_str(piece);
             }
         }
         Ok(sql)
     }
+}
+
+/// The literal for a placeholder outside of quotes. Text stays text unless it spells a JSON number, as a payload may.
+fn unquoted(datum: Datum) -> Result<String, String> {
+    let is_text = matches!(datum, Datum::Bytes(_));
+    let Some(text) = datum.into_text()? else {
+        return Ok(literal(&Value::Null));
+    };
+    Ok(match serde_json::from_str::<Value>(&text) {
+        // Its own digits, which may be more than a float has.
+        Ok(Value::Number(_)) => text,
+        Ok(json) if !is_text => literal(&json),
+        _ => literal(&Value::String(text)),
+    })
 }
 
 /// The length of the string literal at the start of `sql`, or 0 if `sql` is empty.
