@@ -1,1 +1,0 @@
-import{i,v as t}from"./react-AwBrSZPy.js";import{bt as n}from"./states-HV8nvf-1.js";var r=t(),e=({id:t=``,tab:e,label:a=t})=>r.jsx(i,{to:n`/clients/detail?id=${t}`+(e?`&tab=${e}`:``),title:t,children:a}),a=i=>({3:`MQTT 3.1`,4:`MQTT 3.1.1`,5:`MQTT 5`})[i??0];export{a as n,e as t};

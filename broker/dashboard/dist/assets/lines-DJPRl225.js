@@ -1,2 +1,0 @@
-import{vt as e}from"./states-HV8nvf-1.js";async function t(t,n,r){let i=(await e(t,n)).body?.pipeThrough(new TextDecoderStream).getReader(),a=``;for(let e=await i?.read();e&&!e.done;e=await i?.read()){let t=(a+e.value).split(`
-`);a=t.pop()??``,r(t.filter(e=>e.trim()).map(e=>JSON.parse(e)))}}export{t};

@@ -1,0 +1,1 @@
+import "../../assets/index-Cx0rl6J2.js";
