@@ -71,7 +71,7 @@ pub(super) fn rules(
             match (csv, json) {
                 (true, _) => export(&broker, "csv", out),
                 (false, true) => export(&broker, "json", out),
-                (false, false) => list(&broker, false, out),
+                (false, false) => export_text(&broker, out),
             }
         }
         RulesCommand::Import {
@@ -146,6 +146,20 @@ fn export(broker: &Broker, format: &str, out: &mut impl Write) -> Result<(), Cli
     query.add("format", Some(format));
     let file = broker.request("GET", &query.append_to(EXPORT), "")?;
     Ok(out.write_all(file.as_bytes())?)
+}
+
+/// Prints the same export in ACL file syntax.
+fn export_text(broker: &Broker, out: &mut impl Write) -> Result<(), CliError> {
+    let invalid =
+        |why: String| CliError::Failed(format!("invalid response from the broker: {why}"));
+    let all = serde_json::from_str::<Vec<OwnRules>>(&broker.request("GET", EXPORT, "")?);
+    for own in all.map_err(|error| invalid(error.to_string()))? {
+        let (scope, name, rules) = own.read().map_err(invalid)?;
+        for rule in rules {
+            writeln!(out, "{}", rule.line(scope, name))?;
+        }
+    }
+    Ok(())
 }
 
 /// Imports a file in ACL, CSV or JSON format, and returns the broker's response.

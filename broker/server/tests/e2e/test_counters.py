@@ -228,7 +228,7 @@ def miss_what_is_not_kept(broker):
 
 def wait_until_queued(broker, count):
     """Without a store, PUBACK does not wait for the subscriber's shard."""
-    until(lambda: api(broker, "GET", "/clients/c")[1].get("mqueue_len") == count, "the messages are queued")
+    until(lambda: broker.counter("queued_messages.count") == count, "the messages are queued")
 
 
 def come_back_too_late(broker):

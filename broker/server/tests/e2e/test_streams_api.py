@@ -161,7 +161,7 @@ def test_roles_and_scopes_apply_and_changes_are_audited(broker):
         assert [api(broker, *request, key=key)[0] for request in requests] == expected
         assert api(broker, "POST", "/rules/r/replay", {"stream": "s"}, key)[0] == 403
     until(lambda: ok(broker, "GET", "/audit?source=operator&http_method=POST")["data"], "the last request is recorded")
-    purge = ok(broker, "GET", "/audit")["data"][1]
+    purge = ok(broker, "GET", "/audit?kind=change")["data"][1]
     assert (purge["source"], purge["http_request"]) == ("operator", "/api/v5/stream/s/messages")
 
 
