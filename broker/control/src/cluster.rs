@@ -298,7 +298,9 @@ impl Cluster {
         let current = self.consensus.applied()?.state.partitions.clone()?;
         let mut live: Vec<_> = current.map.live_nodes().map(|it| it.member.node).collect();
         let reachable = self.nodes.reachable();
-        if 2 * live.iter().filter(|id| reachable.contains(*id)).count() <= live.len() {
+        let reached = live.iter().filter(|id| reachable.contains(*id)).count();
+        // The map that a node has stored before its restart is outdated.
+        if 2 * reached <= live.len() || !readiness::is_registered(&self.nodes, &current.map) {
             live.clear();
         }
         Some((format!("{:012x}", current.origin() >> 16), live))

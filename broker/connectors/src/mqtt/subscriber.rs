@@ -168,15 +168,8 @@ impl Source for Subscriber {
 
     async fn run(&self, mqtt: &Mqtt, pool: &Pool, inlet: &dyn Inlet) -> Result<Infallible, String> {
         let duty = || pool.duty(inlet.name(), &self.subscription);
-        let mut previous = Duty::Wait;
+        let mut current = duty();
         loop {
-            if previous == Duty::StandBy {
-                sleep(HANDOVER_PAUSE).await;
-            }
-            let current = duty();
-            if current == Duty::Wait && previous != Duty::Wait {
-                return Err("this node does not reach a majority of the cluster".to_owned());
-            }
             let end = changed(pool, duty, current.clone());
             if self.subscription.no_local || mqtt.has_exact_ids() {
                 tokio::select! {
@@ -186,7 +179,14 @@ impl Source for Subscriber {
             } else {
                 Box::pin(self.run_alone(mqtt, pool, &current, inlet, end)).await?;
             }
-            previous = current;
+            if !matches!(current, Duty::Subscribe(_)) {
+                sleep(HANDOVER_PAUSE).await;
+            }
+            let was_waiting = current == Duty::Wait;
+            current = duty();
+            if current == Duty::Wait && !was_waiting {
+                return Err("this node is cut off from its cluster".to_owned());
+            }
         }
     }
 }

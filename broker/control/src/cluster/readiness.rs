@@ -140,7 +140,7 @@ pub(super) fn lacks_majority(nodes: &Nodes, consensus: &Consensus) -> bool {
     2 * ids.filter(|id| reachable.contains(id)).count() <= voters.len()
 }
 
-fn is_registered(nodes: &Nodes, map: &PartitionMap) -> bool {
+pub(super) fn is_registered(nodes: &Nodes, map: &PartitionMap) -> bool {
     map.live_node(nodes.own.node)
         .is_some_and(|it| it.member.incarnation.0 == nodes.own.run)
 }

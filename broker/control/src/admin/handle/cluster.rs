@@ -29,7 +29,7 @@ impl BrokerHandle {
     }
 
     /// A random ID of the cluster, and the nodes that its partition map counts as live. There are none while this node
-    /// does not reach a majority of them. `None` without a map.
+    /// is not among them, or does not reach a majority of them. `None` without a map.
     #[must_use]
     pub fn live_nodes(&self) -> Option<(String, Vec<NodeId>)> {
         self.0.cluster.get()?.live_nodes()
