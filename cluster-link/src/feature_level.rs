@@ -41,7 +41,7 @@ impl FeatureLevel {
     /// API keys and enrolled devices may belong to a tenant.
     pub const TENANT_KEYS: Self = Self(4);
 
-    /// Nodes send each other the entries of their audit logs.
+    /// Nodes send each other the entries of their audit logs, and a replicated rule may select them.
     pub const AUDIT_COPIES: Self = Self(4);
 
     /// Nodes ask each other for the digests of their access settings.

@@ -39,6 +39,9 @@ const NEW_KEYS: [(&str, FeatureLevel); 5] = [
     ),
 ];
 
+/// An event that the previous release does not know.
+const AUDIT_EVENT: &str = "$events/sys/audit";
+
 /// Whether `value` gives a schema further files, or lets it import another schema.
 fn has_schema_files(value: &Effective) -> bool {
     let (path, text) = (&value.path, &value.text);
@@ -129,7 +132,11 @@ impl Reload {
                     || it.path.starts_with("dashboard.users.") && it.text.contains(r#""sso":"#)
             });
         let has_schema_files = values.iter().any(has_schema_files);
+        let has_audit_event = values
+            .iter()
+            .any(|it| it.path.starts_with("rule_engine") && it.text.contains(AUDIT_EVENT));
         let new_values = [
+            has_audit_event.then_some((AUDIT_EVENT, FeatureLevel::AUDIT_COPIES)),
             has_schema_files.then_some(("files", FeatureLevel::SCHEMA_FILES)),
             has_sso.then_some(("dashboard.sso", FeatureLevel::SINGLE_SIGN_ON)),
             has_verify_hostname.then_some(("verify_hostname", FeatureLevel::SQL_VERIFY_HOSTNAME)),

@@ -18,7 +18,7 @@ use super::stored::{restarted, resume};
 use super::stored_queue::{drain, numbers};
 
 /// A broker whose offline sessions `s` and `other` share `count` messages.
-fn filled(count: u32) -> Broker {
+fn filled(count: usize) -> Broker {
     let mut settings = Settings::default();
     settings.mqtt.queue.messages_max = 5_000;
     let mut broker = Broker::stored(settings, 1, Disk::new());

@@ -142,7 +142,9 @@ function Messages({ clientid, kind }: Props & { kind: "mqueue" | "inflight" }) {
                 icon={<Undo2 />}
                 onClick={() =>
                   confirm(t("Withdraw"), t("Withdraw this message? The client will not get it."), () =>
-                    api.DELETE("/clients/{clientid}/mqueue_messages/{msgid}", { params: { path: { clientid, msgid } } }),
+                    api.DELETE("/clients/{clientid}/mqueue_messages/{msgid}", {
+                      params: { path: { clientid, msgid } },
+                    }),
                   )
                 }
               />

@@ -105,7 +105,11 @@ export function RequestPanel({ clientid }: { clientid: string }) {
   return (
     <>
       <Card title={t("Send a command")}>
-        <Form verb={t("Send and await reply")} submit={request} fields={fields(topic, version === 3 || version === 4)} />
+        <Form
+          verb={t("Send and await reply")}
+          submit={request}
+          fields={fields(topic, version === 3 || version === 4)}
+        />
         {reply && (
           <>
             <Banner tone="good">

@@ -40,7 +40,7 @@ export function Audit() {
                 empty={t("No entries.")}
                 columns={[
                   [t("Time"), (row) => time(row.time)],
-[t("Node"), (row) => row.node],
+                  [t("Node"), (row) => row.node],
                   [t("User"), (row) => row.source],
                   [t("IP address"), (row) => <Mono>{row.source_ip}</Mono>],
                   [
@@ -62,7 +62,7 @@ export function Audit() {
                 empty={t("No entries.")}
                 columns={[
                   [t("Time"), (row) => time(row.time)],
-[t("Node"), (row) => row.node],
+                  [t("Node"), (row) => row.node],
                   [t("Client ID"), (row) => <ClientLink id={row.clientid} />],
                   [t("Operation"), (row) => keyword(row.action)],
                   [t("Topic"), (row) => <Mono>{row.topic}</Mono>],
