@@ -76,5 +76,9 @@ fn replicated_accounts_match_their_samples() {
         "secret_hash": "00ff", "enable": false, "role": "viewer", "scopes": ["audit"],
         "expired_at": "2030-01-01T00:00:00Z", "desc": "export", "created_at": "2026-01-01T00:00:00Z",
     });
-    assert_eq!(json!(from_value::<StoredKey>(key.clone()).unwrap()), key);
+    let mut of_tenant = key.clone();
+    of_tenant["tenant"] = json!("acme");
+    for key in [key, of_tenant] {
+        assert_eq!(json!(from_value::<StoredKey>(key.clone()).unwrap()), key);
+    }
 }

@@ -11,10 +11,10 @@ section! {
         enable: bool = "true",
         /// Listen address of the REST API. Health checks need no API key.
         bind: Bind = "127.0.0.1:18083",
-        /// File of API keys, one per line: `name:secret[:role[:scopes][:until]]`. `skein keys make` prints such lines with a hashed secret.
+        /// File of API keys, one per line: `name:secret[:role[@tenant][:scopes][:until]]`. `skein keys make` prints such lines with a hashed secret.
         /// The administrator key in the file `api.key` in `node.data_dir` works in addition.
         key_file: String = "",
-        /// An API key that was created through `/api_key`: its `secret_hash`, `role`, `scopes`, `expired_at`, `enable` and `desc`.
+        /// An API key that was created through `/api_key`: its `secret_hash`, `role`, `tenant`, `scopes`, `expired_at`, `enable` and `desc`.
         keys: Documents,
         /// Addresses or networks that may read `/metrics` and `/api/v5/prometheus` without an API key, such as `"127.0.0.1"` for a local
         /// Prometheus. Behind a proxy, all requests have the proxy's address.

@@ -48,6 +48,7 @@ impl CorsPolicy {
                 header::AUTHORIZATION,
                 header::CONTENT_TYPE,
                 header::IF_MATCH,
+                header::HeaderName::from_static("idempotency-key"),
                 header::HeaderName::from_static("skein-confirm"),
             ])
             .expose_headers([
