@@ -1,5 +1,5 @@
 import { expect } from "@playwright/test";
-import { answer, button, expectAccessible, field, fill, open, test } from "./fixtures";
+import { answer, button, expectAccessible, field, fill, open, save, test } from "./fixtures";
 
 test("a departed device is found behind thousands of others, and is revoked and enrolled again", async ({
   page,
@@ -109,4 +109,34 @@ test("a command to an MQTT 3 client needs a response topic, and a failure replac
     await expect(page.locator("form")).toContainText(/no reply/i);
   }).toPass();
   await expect(page.locator("pre")).toHaveCount(0);
+});
+
+test("an operator enrols a tenant's device and makes its key, whose login shows only that tenant", async ({
+  page,
+  brokers,
+}) => {
+  const broker = brokers();
+  await broker.start({ "tenants.attribute": "tenant", "tenants.isolate": "true" });
+  await broker.api("POST", "/devices?tenant=globex", { ids: ["theirs"] });
+  await open(page, broker, "/devices?tenant=acme");
+  await button(page, "Enrol devices").click();
+  await fill(page, { "Number of devices": "1" });
+  await button(page, "Enrol").click();
+  await expect(page.getByRole("dialog")).toContainText("tenant:acme:sensor-1");
+
+  await page.goto(`${broker.url}/api-keys`);
+  await button(page, "Add API key").click();
+  await fill(page.getByRole("dialog"), { Name: "acme", Tenant: "acme" });
+  await save(page);
+  const [, secret] = (await page.getByText(/^acme:\w+$/).innerText()).split(":");
+  await page.keyboard.press("Escape");
+  await button(page, "admin").click();
+  await button(page, "Log out").click();
+  await fill(page, { Username: "acme", Password: secret });
+  await button(page, "Log in").click();
+  await expect(page.locator("nav a")).toHaveText(["Clients", "Sessions", "Devices", "Retained messages", "Usage"]);
+  await page.getByRole("link", { name: "Usage" }).click();
+  await expect(page.getByText("Queued bytes")).toBeVisible();
+  await page.getByRole("link", { name: "Devices" }).click();
+  await expect(page.locator("td:first-child")).toHaveText(["sensor-1"]);
 });

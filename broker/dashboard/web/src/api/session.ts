@@ -6,6 +6,8 @@ export interface Session {
   token: string;
   username: string;
   role: string;
+  /** The tenant that the key of this login is confined to. */
+  tenant?: string;
   version: string;
 }
 
@@ -45,3 +47,6 @@ export const isSsoUser = (username: string) => username.startsWith("sso:");
 
 /** Whether the user may change anything. A viewer is shown no control that would be refused. */
 export const canWrite = () => session.get()?.role === "administrator";
+
+/** Whether the login reaches the whole broker. A tenant is shown no page that would be refused. */
+export const isOperator = () => !session.get()?.tenant;

@@ -48,7 +48,8 @@ export function Login({ isSetup }: { isSetup: boolean }) {
       isSetup ? "/setup" : "/login",
       isSetup ? { ...login, token } : login,
     );
-    setSession({ token: pass.token, role: pass.role, version: pass.version, username: login.username });
+    const tenant = pass.tenant ?? undefined;
+    setSession({ token: pass.token, role: pass.role, tenant, version: pass.version, username: login.username });
     if (owner) void refresh();
     if (isSetup) await navigate("/", { replace: true });
   }

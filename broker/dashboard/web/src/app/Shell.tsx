@@ -1,9 +1,9 @@
 import { Button, Modal, useComputedColorScheme, useMantineColorScheme } from "@mantine/core";
 import { CircleUser, Menu, Moon, Sun, X } from "lucide-react";
 import { Component, Suspense, useState, type ReactNode } from "react";
-import { Link, NavLink, Route, Routes, useLocation } from "react-router";
+import { Link, Navigate, NavLink, Route, Routes, useLocation } from "react-router";
 import { api } from "../api/client";
-import { expired, isSsoUser, setSession, type Session } from "../api/session";
+import { expired, isOperator, isSsoUser, setSession, type Session } from "../api/session";
 import { LOGO } from "../base";
 import { language, switchLanguage, t } from "../locale/translate";
 import { changePassword } from "../pages/manage/password";
@@ -43,7 +43,7 @@ function Account({ user }: { user: Session }) {
     openDialog(
       user.username,
       <>
-        {!isSsoUser(user.username) && (
+        {!isSsoUser(user.username) && isOperator() && (
           <Button variant="default" onClick={() => changePassword(user.username)}>
             {t("Change password")}
           </Button>
@@ -116,7 +116,11 @@ export function Shell({ user }: { user: Session }) {
         <Account user={user} />
       </aside>
       <main id="content">
-        <Notices />
+        {isOperator() ? (
+          <Notices />
+        ) : (
+          !menu().some(({ pages }) => section in pages) && <Navigate to="/clients" replace />
+        )}
         <Boundary key={pathname}>
           <Suspense fallback={<Loading />}>
             <Routes>

@@ -2,7 +2,7 @@
 import { BookOpen, Gauge, MonitorSmartphone, Settings2, ShieldCheck, Stethoscope, Workflow } from "lucide-react";
 import { lazy, type ComponentType } from "react";
 import { loadBrokerTexts } from "../locale/translate";
-import { canWrite } from "../api/session";
+import { canWrite, isOperator } from "../api/session";
 import { t } from "../locale/translate";
 
 type Pages = Record<string, ComponentType>;
@@ -80,7 +80,22 @@ export const routes: Pages = {
   ...section(() => import("../pages/manual"), { "/manual": "Manual" }),
 };
 
-export const menu = () => [
+const tenantMenu = () => [
+  {
+    title: t("Clients"),
+    Icon: MonitorSmartphone,
+    pages: {
+      "/clients": t("Sessions"),
+      "/devices": t("Devices"),
+      "/retained": t("Retained messages"),
+      "/tenants": t("Usage"),
+    },
+  },
+];
+
+export const menu = () => (isOperator() ? operatorMenu() : tenantMenu());
+
+const operatorMenu = () => [
   {
     title: t("Overview"),
     Icon: Gauge,

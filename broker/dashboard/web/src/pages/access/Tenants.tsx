@@ -2,6 +2,7 @@ import { Eye, Trash2 } from "lucide-react";
 import { Link } from "react-router";
 import { api, ApiError, ifMatch, send, url, type Schemas } from "../../api/client";
 import { SLOW, useGet } from "../../api/queries";
+import { session } from "../../api/session";
 import { manualLink } from "../../app/help";
 import { FieldError } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
@@ -11,6 +12,7 @@ import { bytes, count } from "../../ui/format";
 import { Card, Facts, Page, Status, Tags } from "../../ui/layout";
 import { approve, openDialog, perform } from "../../ui/overlays";
 import { usePaging } from "../../ui/paging";
+import { Loaded } from "../../ui/states";
 import { QueryTable } from "../../ui/Table";
 import { RemovalCounts } from "../clients/remove";
 
@@ -18,7 +20,14 @@ type Tenant = Schemas["TenantView"];
 type Usage = Schemas["TenantUsage"];
 
 /** The usual limits of a plan, and then those under "Advanced". */
-const LIMITS = ["max_connections", "max_sessions", "messages_rate", "bytes_rate", "max_retained_messages", "max_delayed_messages"];
+const LIMITS = [
+  "max_connections",
+  "max_sessions",
+  "messages_rate",
+  "bytes_rate",
+  "max_retained_messages",
+  "max_delayed_messages",
+];
 const OTHER_LIMITS = [
   ["max_subscriptions", "max_waiting_bytes", "max_retained_bytes", "max_conn_rate", "max_conn_burst"],
   ["messages_burst", "bytes_burst", "subscribes_rate", "subscribes_burst"],
@@ -49,15 +58,26 @@ function UsageFacts({ usage }: { usage: Usage }) {
   );
 }
 
-async function show(name: string) {
-  const { usage, effective_limits } = await read(name);
+function Details({ usage, effective_limits }: Tenant) {
   const limits = Object.entries(effective_limits ?? {}).map(([key, value]) => `${key} = ${value}`);
-  openDialog(
-    name,
+  return (
     <>
       <UsageFacts usage={usage} />
       <Tags items={limits} />
-    </>,
+    </>
+  );
+}
+
+const show = async (name: string) => openDialog(name, <Details {...await read(name)} />);
+
+function OwnTenant({ name }: { name: string }) {
+  const tenant = useGet("/tenants/{name}", { path: { name } }, { every: SLOW });
+  return (
+    <Page title={t("Usage")}>
+      <Card title={name}>
+        <Loaded query={tenant}>{(data) => <Details {...data} />}</Loaded>
+      </Card>
+    </Page>
   );
 }
 
@@ -114,6 +134,11 @@ async function remove(name: string) {
 }
 
 export function Tenants() {
+  const own = session.useValue()?.tenant;
+  return own ? <OwnTenant name={own} /> : <AllTenants />;
+}
+
+function AllTenants() {
   const { byCursor, pager } = usePaging();
   const tenants = useGet("/tenants", { query: byCursor }, { every: SLOW, keep: true });
   const isolated = tenants.data?.isolated;
@@ -154,7 +179,11 @@ export function Tenants() {
             <>
               <IconCommand forViewers label={t("Details")} icon={<Eye />} onClick={() => perform(() => show(name))} />
               <Edit onClick={() => perform(() => read(name).then(edit))} />
-              <IconCommand label={t("Remove")} icon={<Trash2 />} onClick={() => perform(() => remove(name), t("Done"))} />
+              <IconCommand
+                label={t("Remove")}
+                icon={<Trash2 />}
+                onClick={() => perform(() => remove(name), t("Done"))}
+              />
             </>
           )}
         />

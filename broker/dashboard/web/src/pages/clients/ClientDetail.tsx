@@ -2,7 +2,7 @@ import { Activity, Ban, Eye, Undo2, Unlink, Unplug } from "lucide-react";
 import { useNavigate } from "react-router";
 import { api, isNotFound, url, type Schemas } from "../../api/client";
 import { LIVE, SLOW, useGet, useLastError } from "../../api/queries";
-import { canWrite } from "../../api/session";
+import { canWrite, isOperator } from "../../api/session";
 import { openForm } from "../../forms/Form";
 import { describeFact, describeTrouble } from "../../locale/causes";
 import { t } from "../../locale/translate";
@@ -86,7 +86,11 @@ function ClientSubscriptions({ clientid }: Props) {
       submit: (body) => api.POST("/clients/{clientid}/subscribe", { params, body }),
     });
   return (
-    <Card flush title={t("Subscriptions")} actions={<Command label={t("Subscribe")} onClick={subscribe} />}>
+    <Card
+      flush
+      title={t("Subscriptions")}
+      actions={isOperator() && <Command label={t("Subscribe")} onClick={subscribe} />}
+    >
       <QueryTable
         query={useGet("/clients/{clientid}/subscriptions", params)}
         empty={t("No subscriptions.")}
@@ -97,9 +101,11 @@ function ClientSubscriptions({ clientid }: Props) {
           ["Retain As Published", (row) => row.rap],
           ["Retain Handling", (row) => row.rh],
         ]}
-        controls={({ topic }) => (
-          <Delete name={topic} run={() => api.POST("/clients/{clientid}/unsubscribe", { params, body: { topic } })} />
-        )}
+        controls={({ topic }) =>
+          isOperator() && (
+            <Delete name={topic} run={() => api.POST("/clients/{clientid}/unsubscribe", { params, body: { topic } })} />
+          )
+        }
       />
     </Card>
   );
@@ -217,19 +223,24 @@ export function ClientDetail() {
     mqueue: t("Queued"),
     inflight: t("In flight"),
     ...(canWrite() && { request: t("Command") }),
-    why: t("Diagnosis"),
+    ...(isOperator() && { why: t("Diagnosis") }),
   });
   return (
     <Page
       title={clientid}
       actions={
         <>
-          <Command
-            label={t("Live packets")}
-            icon={<Activity />}
-            onClick={() => navigate(url`/packets?by=clientid&value=${clientid}`)}
-          />
-          <Command label={t("Ban")} icon={<Ban />} onClick={() => addBan(clientid)} />
+          {isOperator() && (
+            <>
+              {" "}
+              <Command
+                label={t("Live packets")}
+                icon={<Activity />}
+                onClick={() => navigate(url`/packets?by=clientid&value=${clientid}`)}
+              />
+              <Command label={t("Ban")} icon={<Ban />} onClick={() => addBan(clientid)} />
+            </>
+          )}
           <Command
             label={t("Disconnect")}
             icon={<Unlink />}
@@ -251,10 +262,12 @@ export function ClientDetail() {
       )}
       {!error && tabs}
       {tab === "why" || error ? (
-        <>
-          <Why showsPresence clientid={clientid} />
-          <RuleFailures clientid={clientid} />
-        </>
+        isOperator() && (
+          <>
+            <Why showsPresence clientid={clientid} />
+            <RuleFailures clientid={clientid} />
+          </>
+        )
       ) : tab === "request" ? (
         <RequestPanel key={clientid} clientid={clientid} />
       ) : tab === "mqueue" || tab === "inflight" ? (

@@ -2,7 +2,7 @@ import { KeyRound, ShieldOff, Trash2 } from "lucide-react";
 import { useNavigate } from "react-router";
 import { url, type Schemas } from "../../api/client";
 import { LIVE, useGet, useLastError } from "../../api/queries";
-import { canWrite } from "../../api/session";
+import { canWrite, isOperator } from "../../api/session";
 import { t } from "../../locale/translate";
 import { Command } from "../../ui/controls";
 import { useParam } from "../../ui/filters";
@@ -12,13 +12,13 @@ import { perform } from "../../ui/overlays";
 import { Loaded } from "../../ui/states";
 import { Why } from "./ClientDetail";
 import { DeviceState, revoke } from "./Devices";
-import { enrolAgain } from "./enrol";
+import { enrolAgain, tenantOf } from "./enrol";
 import { presenceFacts } from "./presenceFacts";
 import { removeDevices } from "./remove";
 import { RequestPanel } from "./RequestPanel";
 import { RuleFailures } from "./RuleFailures";
 
-function Summary({ state, revoked_at, presence }: Schemas["Device"]) {
+function Summary({ clientid, state, revoked_at, presence }: Schemas["Device"]) {
   return (
     <Card title={t("Device")} actions={<DeviceState state={state} />}>
       {revoked_at && (
@@ -26,7 +26,7 @@ function Summary({ state, revoked_at, presence }: Schemas["Device"]) {
           {t("Revoked at {time}. It cannot connect until it is enrolled again.", { time: time(revoked_at) })}
         </Banner>
       )}
-      {state === "never_connected" && (
+      {state === "never_connected" && isOperator() && !tenantOf(clientid) && (
         <p>{t("A device connects with its ID as both client ID and username, and its secret as password.")}</p>
       )}
       {presence && <Facts items={presenceFacts(presence)} />}
@@ -63,8 +63,12 @@ export function DeviceDetail() {
     >
       <Loaded query={{ ...query, error }}>{(data) => <Summary {...data} />}</Loaded>
       {isEnrolled && canWrite() && <RequestPanel key={clientid} clientid={clientid} />}
-      <Why clientid={clientid} />
-      <RuleFailures clientid={clientid} />
+      {isOperator() && (
+        <>
+          <Why clientid={clientid} />
+          <RuleFailures clientid={clientid} />
+        </>
+      )}
     </Page>
   );
 }

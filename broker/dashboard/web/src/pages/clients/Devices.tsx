@@ -3,6 +3,7 @@ import { RefreshCw, ShieldOff, Trash2, Upload } from "lucide-react";
 import { Link } from "react-router";
 import { api, url, type Schemas } from "../../api/client";
 import { refresh, SLOW, useGet } from "../../api/queries";
+import { isOperator } from "../../api/session";
 import { describeDeparture } from "../../locale/causes";
 import { t } from "../../locale/translate";
 import { Add, Command, confirm, IconCommand } from "../../ui/controls";
@@ -75,7 +76,8 @@ function MissingAcl() {
 
 export function Devices() {
   // A status is a state, or the time for which a device has been missing.
-  const { prefix, status } = useFilters("prefix", "status");
+  const { prefix: own, status, tenant } = useFilters("prefix", "status", "tenant");
+  const prefix = tenant ? `tenant:${tenant}:${own ?? ""}` : own;
   const filters = { prefix, [status && status in states() ? "state" : "missing"]: status };
   const { byCursor, pager } = usePaging(filters);
   const selection = { ...filters, ...byCursor };
@@ -93,15 +95,16 @@ export function Devices() {
       actions={
         <>
           <Command forViewers label={t("Refresh")} icon={<RefreshCw />} onClick={refresh} />
-          <Command label={t("Import")} icon={<Upload />} onClick={importDevices} />
+          {isOperator() && <Command label={t("Import")} icon={<Upload />} onClick={importDevices} />}
           <Command label={t("Remove devices")} icon={<Trash2 />} onClick={() => removeDevices({ prefix })} />
-          <Add label={t("Enrol devices")} onClick={enrolDevices} />
+          <Add label={t("Enrol devices")} onClick={() => enrolDevices(tenant)} />
         </>
       }
     >
-      {!!devices.data?.data.length && <MissingAcl />}
+      {!!devices.data?.data.length && isOperator() && <MissingAcl />}
       <div className="filters">
         <Filter name="prefix" label={t("ID prefix")} />
+        {isOperator() && <Filter name="tenant" label={t("Tenant")} />}
         <Filter
           name="status"
           label={t("Any status")}

@@ -1,7 +1,8 @@
 /** Enrols devices, and offers their credentials for download once. */
 import { Button } from "@mantine/core";
 import { useState } from "react";
-import { api, saveFile, send, type Schemas } from "../../api/client";
+import { api, saveFile, send, url, type Schemas } from "../../api/client";
+import { isOperator } from "../../api/session";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { count } from "../../ui/format";
@@ -34,8 +35,10 @@ function Credentials({ data, authenticator_added, unbound_listeners }: Enrolled)
             [t("Password"), <Mono>{only.password}</Mono>],
           ]}
         />
-      ) : (
+      ) : data.every((row) => row.clientid === row.username) ? (
         <p>{t("A device connects with its ID as both client ID and username, and its secret as password.")}</p>
+      ) : (
+        <p>{t("A device connects with the client ID, username and password of its row.")}</p>
       )}
       {authenticator_added && (
         <Banner tone="warn">
@@ -65,13 +68,20 @@ export async function reviewEnrolment() {
     await authenticatorChain().review({ settings: { mechanism: "password_based", backend: "built_in_database" } }, 1);
 }
 
-async function enrol(ids: string[], replace: boolean) {
-  await reviewEnrolment();
-  return send<Enrolled>("POST", "/devices", { ids, replace });
+/** The tenant in the ID under which an operator sees a tenant's device. */
+export const tenantOf = (id: string) => (isOperator() ? /^tenant:([^:]+):/.exec(id)?.[1] : undefined);
+
+const idempotencyKey = () => crypto.getRandomValues(new Uint32Array(4)).join("-");
+
+/** With the same `key`, a form that is sent again after a lost response gets the same secrets. */
+async function enrol(ids: string[], replace: boolean, tenant?: string, key = idempotencyKey()) {
+  if (isOperator()) await reviewEnrolment();
+  const path = tenant ? url`/devices?tenant=${tenant}` : "/devices";
+  return send<Enrolled>("POST", path, { ids, replace }, { "Idempotency-Key": key });
 }
 
-export const enrolDevices = () =>
-  openForm<Names & { replace: boolean }>(t("Enrol devices"), {
+export const enrolDevices = (tenant?: string, key = idempotencyKey()) =>
+  openForm<Names & { replace: boolean; tenant?: string }>(t("Enrol devices"), {
     single: true,
     verb: t("Enrol"),
     intro: t("Each device gets a random secret that works only with its own client ID."),
@@ -86,6 +96,9 @@ export const enrolDevices = () =>
       },
       { name: "total", label: t("Number of devices"), kind: "number" },
       { name: "user_ids", label: t("Device IDs"), kind: "code", help: t("One per line, in place of numbered names.") },
+      ...(isOperator()
+        ? [{ name: "tenant", label: t("Tenant"), initial: tenant, help: t("Only if tenants are isolated.") }]
+        : []),
       {
         name: "replace",
         label: t("Replace existing devices and users"),
@@ -100,7 +113,7 @@ export const enrolDevices = () =>
           t("Replace"),
           t("Existing devices and users with these IDs cannot log in by password until you install their new secrets."),
         );
-      return enrol(ids, inputs.replace);
+      return enrol(ids, inputs.replace, inputs.tenant, key);
     },
     after: (result) => showCredentials(result as Enrolled),
   });
@@ -112,5 +125,6 @@ export async function enrolAgain({ clientid: name, state }: Schemas["Device"]) {
       ? t("Give {name} a new secret and lift its revocation? If it has a certificate, that works again too.", { name })
       : t("Give {name} a new secret? The old one stops working.", { name }),
   );
-  showCredentials(await enrol([name], true));
+  const tenant = tenantOf(name);
+  showCredentials(await enrol([tenant ? name.slice(`tenant:${tenant}:`.length) : name], true, tenant));
 }

@@ -1,5 +1,6 @@
 /** Removes devices, after showing what they lose. */
 import { ifMatch, send, type Schemas } from "../../api/client";
+import { isOperator } from "../../api/session";
 import { FieldError } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
@@ -19,20 +20,20 @@ interface Inputs {
 
 export function RemovalCounts({ report, more = [] }: { report: Report; more?: [string, string][] }) {
   return (
-      <Facts
-        items={[
-          [t("Devices"), count(report.devices)],
-          [t("Credentials"), count(report.credentials)],
-          [t("Sessions"), count(report.sessions)],
-          [t("Connected"), count(report.connected)],
-          [t("Queued messages"), count(report.queued_messages)],
-          [t("Delayed messages"), count(report.delayed_messages)],
-          [t("ACL rules"), count(report.acl_rules)],
-          [t("Retained messages"), count(report.retained_messages)],
-          ...more,
-        ]}
-      />
-);
+    <Facts
+      items={[
+        [t("Devices"), count(report.devices)],
+        [t("Credentials"), count(report.credentials)],
+        [t("Sessions"), count(report.sessions)],
+        [t("Connected"), count(report.connected)],
+        [t("Queued messages"), count(report.queued_messages)],
+        [t("Delayed messages"), count(report.delayed_messages)],
+        [t("ACL rules"), count(report.acl_rules)],
+        [t("Retained messages"), count(report.retained_messages)],
+        ...more,
+      ]}
+    />
+  );
 }
 
 function Preview(report: Report) {
@@ -76,7 +77,7 @@ export const removeDevices = (initial: Inputs, after?: () => void) =>
       { name: "ids", label: t("Device IDs"), kind: "code", help: t("One per line.") },
       { name: "ban_unknown", label: t("Ban unknown IDs"), kind: "switch" },
       { name: "prefix", label: t("ID prefix") },
-      { name: "tenant", label: t("Tenant") },
+      ...(isOperator() ? [{ name: "tenant", label: t("Tenant") }] : []),
       {
         name: "retained",
         label: t("Retained messages"),

@@ -17,6 +17,7 @@ interface Key {
   enable: boolean;
   role: string;
   scopes?: string[];
+  tenant?: string;
   expired: boolean;
   expired_at: string;
 }
@@ -38,6 +39,11 @@ export function ApiKeys() {
       fields: [
         { name: "name", label: t("Name"), required: true },
         { name: "role", label: t("Role"), options: keywords("viewer", "publisher", "administrator") },
+        {
+          name: "tenant",
+          label: t("Tenant"),
+          help: t("Confines the key to this isolated tenant. Empty: the whole broker."),
+        },
         { name: "desc", label: t("Description") },
         { name: "expired_at", label: t("Expires at"), kind: "time", help: t("Empty: never.") },
         {
@@ -65,6 +71,7 @@ export function ApiKeys() {
           columns={[
             [t("Name"), (row) => <Mono>{row.name}</Mono>],
             [t("Role"), (row) => <Tags items={[keyword(row.role)]} />],
+            [t("Tenant"), (row) => row.tenant],
             [t("Scopes"), (row) => row.scopes?.join(", ") ?? t("All"), "wrap"],
             [t("Description"), (row) => row.desc, "wrap"],
             [t("Expires at"), (row) => <span className={row.expired ? "bad" : undefined}>{time(row.expired_at)}</span>],
