@@ -31,6 +31,10 @@ def test_a_cluster_reports_its_level_and_takes_no_limit_below_it(start, tmp_path
     schema = '{ type = avro, source = "\\"int\\"", files = [{ name = a, source = "{}" }] }'
     assert "needs feature level 4" in node.cli("config", "set", "schema_registry.schemas.s", schema, *config).stderr
     assert "needs feature level 4" in node.cli("delayed", "cancel", "t", *config).stderr
+    node.expect_log("config_refused.*`tenant`")
+    key = f'{{ secret_hash = "sha256${"0" * 64}", tenant = acme }}'
+    refusal = node.cli("config", "set", "api.keys.k", key, *config)
+    assert refusal.returncode == 1 and "`tenant` needs feature level 4" in refusal.stderr
 
     node.expect_log("config_refused.*sys/audit")
     rule = json.dumps({"sql": 'SELECT details FROM "$events/sys/audit"'})

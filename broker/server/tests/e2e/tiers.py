@@ -356,6 +356,7 @@ SERIAL = (
 STABLE_CLUSTERS = (
     "test_cutover.py::test_a_cluster_",
     "test_emqx_compatibility.py::test_a_cluster_",
+    "test_tenant_keys.py::test_every_operation_",
     "test_token_roles.py::test_roles_hold_through_every_node",
     "test_backends.py::test_all_nodes_forget_what_was_said",
     "test_changes_preview.py::test_a_change_that_ends_access_control_",
