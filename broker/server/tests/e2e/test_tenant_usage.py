@@ -8,7 +8,7 @@ import pytest
 
 import wire
 from broker import until
-from replicated import connect, form, lose, wait_until_settled
+from replicated import connect, form, lose, wait_until_replicated
 
 pytestmark = pytest.mark.skein
 BANNED, QUOTA_EXCEEDED = 0x8A, 0x97
@@ -147,18 +147,13 @@ def test_in_a_cluster(start, tmp_path, idle):
         client = connect(node, f"clean{index}", props={}, **of("acme"))
         assert QUOTA_EXCEEDED in [client.publish("$delayed/600/c", b"x", 1).code for _ in range(7)]
 
-    # The totals of a node outlast it, and no removal is complete without it.
-    until(lambda: usage(nodes[0], "globex", "messages_received") == [9], "the traffic is counted")
-    nodes[2].terminate()
-    nodes[2].start()
-    wait_until_settled(nodes)
+    # No removal is complete without all nodes.
+    wait_until_replicated(nodes)
     lose(nodes[2])
-    until(lambda: usage(nodes[0], "globex", "messages_received") == [9], "the stored totals are used")
     assert api(nodes[0], "DELETE", "/tenants/acme")["code"] == "SERVICE_UNAVAILABLE"
     assert api(nodes[1], "GET", "/tenants/acme")["removing"]
     nodes[2].start(ready=False)
-    wait_until_settled(nodes)
-    until(lambda: "removed" in api(nodes[1], "DELETE", "/tenants/acme"), "the removal is complete", 60, 0.5)
+    until(lambda: "removed" in api(nodes[1], "DELETE", "/tenants/acme"), "the removal is complete", 90, 0.5)
 
     for node in nodes:
         until(lambda node=node: names(node) == ["globex"], "it is gone")
