@@ -36,6 +36,9 @@ const EXPRESSION_CODES: [u32; 5] = [36, 43, 44, 62, 386];
 /// Parts of messages whose codes have other causes too. A smaller batch has fewer partitions.
 const REJECTED_TEXTS: [&str; 2] = ["(at row ", "Too many partitions for single INSERT"];
 
+/// The error code for a query ID that is in use.
+const ALREADY_RUNNING: u32 = 216;
+
 /// Without this setting, a replicated table skips an insert whose rows equal those of an earlier one.
 const TOKEN: &str = "insert_deduplication_token";
 
@@ -140,7 +143,7 @@ impl Connector for ClickHouse {
     }
 
     async fn check(&self, session: &Session) -> Result<(), String> {
-        session.post("SELECT 1", &[], "\n".to_owned()).await
+        session.check("SELECT 1").await
     }
 }
 
@@ -164,14 +167,22 @@ impl Session {
         request.basic_auth(&self.username, Some(self.password.expose()))
     }
 
+    /// Runs a query without data.
+    async fn check(&self, query: &str) -> Result<(), String> {
+        let id = RandomState::new().hash_one(0_u8);
+        self.post(id, query, &[], "\n".to_owned()).await
+    }
+
+    /// The server refuses a query while another one with its `id` is running.
     async fn post(
         &self,
+        id: u64,
         query: &str,
         settings: &[(&str, &str)],
         data: String,
     ) -> Result<(), String> {
         self.cancellations.wait().await;
-        let id = format!("skein-{:016x}", RandomState::new().hash_one(0_u8));
+        let id = format!("skein-{id:016x}");
         let settings = [settings, &[("query_id", id.as_str())]].concat();
         let kill = format!("KILL QUERY WHERE query_id = '{id}' SYNC");
         let kill = Kill(self.request(&kill, &[], "\n".to_owned()));
@@ -195,6 +206,7 @@ pub(crate) struct ClickHouseAction {
     row: RowTemplate,
     inflight: usize,
     name: String,
+    query_ids: RandomState,
 }
 
 #[derive(Debug)]
@@ -228,6 +240,7 @@ impl Action for ClickHouseAction {
                 .map_or(1, NonZeroU8::get)
                 .into(),
             name: String::new(),
+            query_ids: RandomState::new(),
         })
     }
 
@@ -258,9 +271,14 @@ impl Action for ClickHouseAction {
     async fn send(&self, session: &Session, rows: &[Row]) -> Result<(), Failure> {
         let data = || rows.iter().map(|row| row.line.as_str()).collect::<String>();
         let classify = |message| failure(message, matches!(self.row, RowTemplate::Values(_)));
+        // Not every insert can be killed. Its retry begins with the same row, and so cannot run beside it.
+        let id = self.query_ids.hash_one(rows[0].origin);
         if session.takes_tokens.load(Ordering::Relaxed) {
             let token = format!("{}:{}:{:016x}", session.node, self.name, fingerprint(rows));
-            match session.post(&self.query, &[(TOKEN, &token)], data()).await {
+            match session
+                .post(id, &self.query, &[(TOKEN, &token)], data())
+                .await
+            {
                 Err(error) if error.starts_with(UNKNOWN_SETTING) && error.contains(TOKEN) => {
                     session.takes_tokens.store(false, Ordering::Relaxed);
                 }
@@ -269,12 +287,12 @@ impl Action for ClickHouseAction {
         }
         // A repeated batch is better than a lost one.
         let settings = [("insert_deduplicate", "0")];
-        let posted = session.post(&self.query, &settings, data()).await;
+        let posted = session.post(id, &self.query, &settings, data()).await;
         posted.map_err(classify)
     }
 
     async fn check(&self, session: &Session) -> Result<(), String> {
-        session.post(&self.query, &[], "\n".to_owned()).await
+        session.check(&self.query).await
     }
 }
 
@@ -368,6 +386,8 @@ fn failure(message: String, has_expressions: bool) -> Failure {
         || message.starts_with("HTTP 413")
     {
         Failure::Rejected(message)
+    } else if code == Some(ALREADY_RUNNING) {
+        Failure::Unavailable(message)
     } else {
         Failure::Retry(message)
     }

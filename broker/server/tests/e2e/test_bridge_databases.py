@@ -76,7 +76,7 @@ class PostgreSql(Database):
     def blocked(self):
         """No temperature of 1 can be written. Yields a function for the IDs of the requests that wait."""
         self.server.sql("CREATE UNIQUE INDEX ON readings (temp)")
-        waiting = "SELECT pid FROM pg_stat_activity WHERE wait_event_type = 'Lock' OR wait_event = 'PgSleep'"
+        waiting = "SELECT pid, extract(epoch FROM xact_start) FROM pg_stat_activity WHERE wait_event_type = 'Lock' OR wait_event = 'PgSleep'"
         with subprocess.Popen(self.server.psql(), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as psql:
             print("BEGIN; INSERT INTO readings (temp) VALUES (1) RETURNING 1;", file=psql.stdin, flush=True)
             psql.stdout.readline()
@@ -275,7 +275,7 @@ def assert_no_message_harms_another(bridge: Bridge, rows, refuses_text: bool = T
     for temp in range(len(MIXED), 100):
         publish("abc"[temp % 3], temp, MIXED[temp * 5 // 2 % len(MIXED)])
         if temp == 40 and refuses_text:
-            publish("a", "hot", 1)
+            publish("a", "hot", 2**62)
     ok(bridge.broker, "PUT", f"/connectors/{bridge.kind}:main/enable/true")
     bridge.finishes(len(sent), failed=int(refuses_text))
     stored = [(float(row["temp"]), row["clientid"], row["note"]) for row in rows()]
@@ -332,8 +332,9 @@ def kafka():
 
 
 def test_no_message_harms_another_in_kafka(kafka, start):
-    kafka.create("readings", config={"message.timestamp.type": "LogAppendTime"})
-    parameters = {"topic": "readings", "message": {"timestamp": "${temp}"}}
+    kafka.create("readings", config={"retention.ms": "-1"})
+    # The bad message has a time in the far future.
+    parameters = {"topic": "readings", "message": {"timestamp": "${note}"}}
     bridge = json_bridge(start, "kafka_producer", {"bootstrap_hosts": kafka.hosts()}, "message.value", parameters)
     assert_no_message_harms_another(bridge, lambda: [with_text_note(it.value()) for it in kafka.records("readings")])
 
@@ -440,6 +441,24 @@ def test_clickhouse_is_told_to_kill_an_insert_that_is_given_up(start):
         bridge.publish([1])
         bridge.finishes(1)
     assert kills[0] == f"KILL QUERY WHERE query_id = '{inserts[0]}' SYNC"
+
+
+@each(ClickHouse)
+def test_an_insert_that_clickhouse_cannot_kill_is_not_repeated_while_it_runs(database, start):
+    server, running = database.server, "SELECT query_id FROM system.processes WHERE query LIKE 'INSERT%'"
+    server.sql(
+        "CREATE MATERIALIZED VIEW mqtt.slow ENGINE = Memory AS SELECT temp FROM mqtt.readings WHERE sleep(3) = 0"
+    )
+    try:
+        action = {"resource_opts.request_timeout": "200ms", "resource_opts.health_check_interval": "1m"}
+        bridge = database.bridge(start, action=action).connected()
+        bridge.publish([1])
+        bridge.reports("is already running")
+        assert len(server.sql(running).split()) <= 1
+        bridge.broker.stop()
+    finally:
+        until(lambda: not server.sql(running), "the insert has ended", 30)
+        server.sql("DROP TABLE mqtt.slow")
 
 
 @each(OracleMySql)
