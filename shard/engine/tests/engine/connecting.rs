@@ -88,7 +88,7 @@ fn the_diagnosis_names_the_rule_that_a_client_broke() {
         let client = broker.client(version, "c");
         broker.send_bytes(client, packet);
         assert!(broker.is_closed(client), "{expected}");
-        let found = crate::real_clients::diagnostics(&mut broker, "c");
+        let found = super::real_clients::diagnostics(&mut broker, "c");
         let named = found[0].violation.as_deref().unwrap_or_default();
         assert!(found.len() == 1 && named.ends_with(expected), "{found:?}");
     }

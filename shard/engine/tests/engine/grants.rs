@@ -497,6 +497,6 @@ fn an_expired_grant_disconnects() {
     let reported = broker.denials.iter().map(|denial| denial.deny_reason);
     assert!(reported.eq([DenyReason::Expiry]), "{:?}", broker.denials);
     assert_eq!(broker.engines[0].counters().client_grant_expired, 1);
-    let found = crate::real_clients::diagnostics(&mut broker, "c");
+    let found = super::real_clients::diagnostics(&mut broker, "c");
     assert_eq!(found[0].cause, shard_engine::Cause::CredentialsExpired);
 }
