@@ -9,7 +9,8 @@ export interface Field {
   /** A dotted path into the request. */
   name: string;
   label: string;
-  kind?: "text" | "password" | "number" | "switch" | "code" | "json" | "list" | "pairs" | "time" | "file" | "files" | "pem";
+  kind?:
+    "text" | "password" | "number" | "switch" | "code" | "json" | "list" | "pairs" | "time" | "file" | "files" | "pem";
   options?: Option[];
   required?: boolean;
   /** Shown, but not editable. */
