@@ -68,6 +68,7 @@ fn few_changes_are_open_to_other_roles_than_administrator() {
         "/publish ap",
         "/publish/bulk ap",
         "/setup apv",
+        "/sso apv",
         "/sso/callback apv",
         "/sso/login apv",
         "/users/{username}/change_pwd av",

@@ -15,7 +15,8 @@ const PUBLIC: &str = "acl_claim_name acl_rule_attribute advertise all_attribute 
     ocsp_responder password_attribute precondition prefix proxy_address_header proxy_port_header public_key \
     publish_attribute query rack re response_information rules seeds seeds_srv sentinel sentinel_username server \
     server_id server_reference server_uri set_as_attr source_topic subscribe_attribute supported_subprotocols tags topic \
-    topic_filter trace_topics url username username_attribute verify_claims zone";
+    topic_filter trace_topics url username username_attribute verify_claims zone \
+    administrator_roles clientid dashboard_url issuer role_claim scopes viewer_roles";
 
 /// Whether an effective value shows `hush` if `key` is set to `text`; `None` if it takes no free text.
 fn shows(key: &Key, text: &str) -> Option<bool> {
