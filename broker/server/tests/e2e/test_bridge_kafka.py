@@ -319,3 +319,5 @@ def test_a_rebalance_skips_no_record(cluster, start):
     kafka.produce("commands", numbers(200, 300), b"lamp", partitions=4)
     receive(device, numbers(200, 300))
     wait_for([4])
+    second.broker.start()
+    wait_for([2, 2])
