@@ -57,7 +57,7 @@ async fn only_public_routes_respond_without_a_valid_key() {
                 "/api/v5/sso/login" => assert_eq!(status, 404, "{body}"),
                 // The body lacks the credentials.
                 "/api/v5/login" | "/api/v5/setup" | "/api/v5/sso/callback" => {
-                    assert_eq!(status, 400, "{body}")
+                    assert_eq!(status, 400, "{body}");
                 }
                 _ => {
                     assert_eq!(status, 401, "{method} {path} with {pair:?}: {body}");

@@ -379,16 +379,16 @@ mod tests {
 
     #[test]
     fn the_field_timestamp_may_be_in_milliseconds_with_every_precision() {
-        let (time_ms, time_ns) = (1_704_067_200_123_i64, 1_704_067_200_123_000_000_i64);
+        let (millis, time_ns) = (1_704_067_200_123_i64, 1_704_067_200_123_000_000_i64);
         let whole_ns = 1_704_067_200_000_000_000;
         for (syntax, precision, time, expected) in [
-            ("m v=1 ${timestamp}", Precision::Ns, time_ms, time_ns),
-            ("m v=1 ${.timestamp}", Precision::Us, time_ms, time_ns),
-            ("m v=1 ${timestamp}", Precision::S, time_ms, whole_ns),
+            ("m v=1 ${timestamp}", Precision::Ns, millis, time_ns),
+            ("m v=1 ${.timestamp}", Precision::Us, millis, time_ns),
+            ("m v=1 ${timestamp}", Precision::S, millis, whole_ns),
             ("m v=1 ${timestamp}", Precision::S, 1_704_067_200, whole_ns),
             ("m v=1 ${timestamp}", Precision::Ns, time_ns, time_ns),
-            ("m v=1 ${timestamp}000", Precision::Us, time_ms, time_ns),
-            ("m v=1 ${other}", Precision::Ns, time_ms, time_ms),
+            ("m v=1 ${timestamp}000", Precision::Us, millis, time_ns),
+            ("m v=1 ${other}", Precision::Ns, millis, millis),
         ] {
             let lines = Lines::new(&Templated::literal(syntax), precision).unwrap();
             let fields = json!({"timestamp": time, "other": time});

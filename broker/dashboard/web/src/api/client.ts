@@ -84,7 +84,13 @@ async function conflict(basis?: object) {
   const change = current && describeChange(basis, current);
   if (!change) return staleError();
   inheritTag(basis, current);
-  return new ApiError(412, t("Someone else has changed this since you opened it: {change}. Nothing was saved. Save again to replace their change.", { change }));
+  return new ApiError(
+    412,
+    t(
+      "Someone else has changed this since you opened it: {change}. Nothing was saved. Save again to replace their change.",
+      { change },
+    ),
+  );
 }
 
 /** The header of a change that the user knows to end authentication or the ACL. */
@@ -168,9 +174,13 @@ export async function send<T = unknown>(
     body === undefined
       ? { headers }
       : { body: writeJson(body), headers: { ...headers, "Content-Type": "application/json" } };
-  const response = await checkedFetch(new Request(BASE + path, { method, ...content })).catch(async (error: unknown) => {
-    throw error instanceof ApiError && error.status === 412 && bases.has(headers) ? await conflict(bases.get(headers)) : error;
-  });
+  const response = await checkedFetch(new Request(BASE + path, { method, ...content })).catch(
+    async (error: unknown) => {
+      throw error instanceof ApiError && error.status === 412 && bases.has(headers)
+        ? await conflict(bases.get(headers))
+        : error;
+    },
+  );
   const text = await response.text();
   const document = (text ? readJson(text) : null) as T;
   const tag = response.headers.get("ETag");

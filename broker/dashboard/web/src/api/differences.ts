@@ -18,7 +18,8 @@ export function differences({ key, before, after }: Difference): Difference[] {
 }
 
 /** The fields that change without an edit. */
-const LIVE_FIELD = /(^|\.)(last_modified_at|versions|warnings|(node_)?status(_reason)?|last_failure|usage|metrics)(\.|$)/;
+const LIVE_FIELD =
+  /(^|\.)(last_modified_at|versions|warnings|(node_)?status(_reason)?|last_failure|usage|metrics)(\.|$)/;
 
 const SHOWN_MAX = 5;
 const VALUE_LENGTH_MAX = 200;

@@ -44,7 +44,11 @@ function useCapture(filter: string, captured: (message: Json) => void) {
       setFailure(message);
       setAbort(undefined);
     };
-    readLines(url`/watch?topic=${filter}&payload=true&payload_limit=${CAPTURE_BYTES}&duration=${CAPTURE_SECONDS}`, own.signal, take).then(
+    readLines(
+      url`/watch?topic=${filter}&payload=true&payload_limit=${CAPTURE_BYTES}&duration=${CAPTURE_SECONDS}`,
+      own.signal,
+      take,
+    ).then(
       () => end(t("No message has arrived.")),
       (error: unknown) => end(messageOf(error)),
     );
@@ -105,7 +109,13 @@ export function TestPane({ statements, actions = [], sample }: Props) {
         </div>
       )}
       {capture.failure && <Banner tone="warn">{capture.failure}</Banner>}
-      <Form key={plain(captured ?? sampleColumns)} fields={fields} initial={captured} submit={run} verb={t("Run test")} />
+      <Form
+        key={plain(captured ?? sampleColumns)}
+        fields={fields}
+        initial={captured}
+        submit={run}
+        verb={t("Run test")}
+      />
       {results.map((result, index) => (
         <div key={index} className="stack" style={{ gap: 4 }}>
           {results.length > 1 && (

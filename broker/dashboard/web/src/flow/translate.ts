@@ -47,9 +47,13 @@ export function sqlOf(sources: GraphNode[], chain: GraphNode[]): string {
   if (own?.kind === "sql") return own.sql;
   const steps = chain.map(({ step }) => step);
   const shadowing = chain[shadowingStep(steps)];
-  const isFilteredLater = steps.findLastIndex(({ kind }) => kind === "filter") > steps.findIndex(({ kind }) => kind === "transform");
+  const isFilteredLater =
+    steps.findLastIndex(({ kind }) => kind === "filter") > steps.findIndex(({ kind }) => kind === "transform");
   if (shadowing && isFilteredLater)
-    throw new FlowError(t("An earlier filter reads a field that this node replaces. Choose another name."), shadowing.id);
+    throw new FlowError(
+      t("An earlier filter reads a field that this node replaces. Choose another name."),
+      shadowing.id,
+    );
   return writeStatement(
     sources.flatMap(({ step }) => (step.kind === "source" ? step.from : [])),
     steps,

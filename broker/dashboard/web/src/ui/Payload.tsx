@@ -5,7 +5,8 @@ import { t } from "../locale/translate";
 import { bytes, fromBase64, hex, indentJson, parseJson, payloadText, utf8 } from "./format";
 import { CodeBlock } from "./layout";
 
-export const payloadPreview = (base64: string) => payloadText(fromBase64(base64.slice(0, 160)), base64.length > 160) + (base64.length > 160 ? " …" : "");
+export const payloadPreview = (base64: string) =>
+  payloadText(fromBase64(base64.slice(0, 160)), base64.length > 160) + (base64.length > 160 ? " …" : "");
 
 /** `size` is that of the whole payload, of which the broker may have sent only the start. */
 export function Payload({ base64, size = 0 }: { base64: string; size?: number }) {

@@ -72,7 +72,10 @@ function Messages({ route, name }: { route: `/${Kind}/{name}/messages` | typeof 
   const [range] = useDebouncedValue(inputs, 250);
   const [shown, show] = useState<number>();
   const { byCursor, pager } = usePaging(range);
-  const messages = useGet(route, { path: { name }, query: { ...range, start: range.start && localTimeToIso(range.start), ...byCursor } });
+  const messages = useGet(route, {
+    path: { name },
+    query: { ...range, start: range.start && localTimeToIso(range.start), ...byCursor },
+  });
   const input = (key: keyof typeof inputs, label: string, placeholder: string) => (
     <TextInput
       className="grow"

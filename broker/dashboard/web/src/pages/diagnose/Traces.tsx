@@ -22,12 +22,19 @@ function Tail({ trace }: { trace: Schemas["Trace"] }) {
     <>
       {position > 0 && (
         <Banner tone="warn">
-          {t("The last {part} of {size}. Download the trace to read all of it.", { part: bytes(TAIL_BYTES), size: bytes(sizeOf(trace)) })}
+          {t("The last {part} of {size}. Download the trace to read all of it.", {
+            part: bytes(TAIL_BYTES),
+            size: bytes(sizeOf(trace)),
+          })}
         </Banner>
       )}
       <Loaded query={log}>
         {({ items }) =>
-          items ? <CodeBlock>{position > 0 ? items.replace(/^.*\n/, "") : items}</CodeBlock> : <Empty>{t("No data yet.")}</Empty>
+          items ? (
+            <CodeBlock>{position > 0 ? items.replace(/^.*\n/, "") : items}</CodeBlock>
+          ) : (
+            <Empty>{t("No data yet.")}</Empty>
+          )
         }
       </Loaded>
     </>
