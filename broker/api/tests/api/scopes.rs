@@ -53,7 +53,7 @@ async fn a_scoped_key_reaches_only_its_routes() {
                 // An MQTT connection can do what several scopes permit.
                 let needs_all = is_account || path == "/api/v5/mqtt/client";
                 // A request publishes and reads, and a removal deletes users and messages, so one scope is not enough.
-                let needs_two = ["/api/v5/request", "/api/v5/devices/remove/bulk"];
+                let needs_two = ["/api/v5/request", "/api/v5/request/{id}", "/api/v5/devices/remove/bulk"];
                 let needs_more = needs_all || needs_two.contains(&path.as_str());
                 let is_open = !needs_more && scope.is_none_or(|scope| scope == known);
                 let context = format!("{method} {path} with {known}: {status} {body}");

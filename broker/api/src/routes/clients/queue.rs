@@ -138,7 +138,6 @@ pub(crate) enum QueueState {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct QueuedMessageState {
     /// `sent`: not yet acknowledged. `absent`: acknowledged, removed or unknown
-    #[schema(inline)]
     state: QueueState,
 }
 

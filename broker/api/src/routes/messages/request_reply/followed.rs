@@ -72,7 +72,6 @@ pub(crate) struct FollowedCommand {
     /// Also its `msgid` in the device's queue
     id: String,
     /// `sent`: not yet acknowledged. `dropped`: the device's session has ended, or its queue was full
-    #[schema(inline)]
     state: CommandState,
     /// The device
     clientid: String,
