@@ -55,7 +55,7 @@ impl Program {
         let context = Ctx::<JustLut<Val>>::new(&self.0.lut, Vars::new([]));
         let mut out = String::from("[");
         for result in self.0.id.run((context, input)) {
-            let value = match result.map_err(jaq_core::Exn::get_err) {
+            let value = match result.map_err(Exn::get_err) {
                 Ok(value) => value,
                 Err(Ok(error)) => return Err(error.to_string()),
                 Err(Err(exception)) => match exception.get_halt() {
