@@ -5,7 +5,9 @@ mod checkpoints;
 mod confirmation;
 mod schedule;
 
-pub use self::archives::{Archive, ArchiveError, RestorePlanner, restore_scheduled_archive};
+pub use self::archives::{
+    Archive, ArchiveError, INSTALLATION_FILE, RestorePlanner, restore_scheduled_archive,
+};
 pub(crate) use self::archives::{Archives, HISTORY_FILE};
 pub use self::checkpoints::{Checkpoint, CheckpointError, Checkpoints};
 pub use self::confirmation::RestartDelay;

@@ -44,8 +44,8 @@ pub use admin::{
 };
 pub use admin::{OfflineSession, Removal, SessionCounts, Sessions, Sightings};
 pub use backup::{
-    Archive, ArchiveError, Checkpoint, CheckpointError, Checkpoints, PendingRestore, RestartDelay,
-    RestorePlanner, restore_scheduled_archive,
+    Archive, ArchiveError, Checkpoint, CheckpointError, Checkpoints, INSTALLATION_FILE,
+    PendingRestore, RestartDelay, RestorePlanner, restore_scheduled_archive,
 };
 pub use broker_consensus::Values;
 pub use clock::wall_time;

@@ -8,7 +8,8 @@ use std::{fs, io};
 
 use broker_connectors::{History, Plan, Roster};
 use broker_control::{
-    BrokerHandle, ClusterView, FeatureLevel, MemberState, NodeId, random_bytes, write_private,
+    BrokerHandle, ClusterView, FeatureLevel, INSTALLATION_FILE, MemberState, NodeId, random_bytes,
+    write_private,
 };
 use tokio::sync::Mutex;
 use tokio::time::sleep;
@@ -16,9 +17,6 @@ use tracing::warn;
 
 use crate::blocking;
 use crate::integration::Shared;
-
-/// The file in the data directory that holds the [`History`].
-const FILE: &str = "installation.json";
 
 /// Topic filters that are remembered for a source. Full: the oldest is forgotten.
 const FILTERS_MAX: usize = 8;
@@ -44,7 +42,7 @@ impl HistoryFile {
             ..History::default()
         };
         Self {
-            path: data_dir.join(FILE),
+            path: data_dir.join(INSTALLATION_FILE),
             stored: Mutex::new(first),
         }
     }

@@ -29,6 +29,10 @@ const UNFINISHED: &str = ".unfinished";
 /// The history of a node's own run-time settings, in the data folder.
 pub(crate) const HISTORY_FILE: &str = "config-history.json";
 
+/// The file in the data directory that identifies the sessions of MQTT sources. A restore keeps it, or the archive of
+/// another site would make two brokers share them.
+pub const INSTALLATION_FILE: &str = "installation.json";
+
 /// Plans a restore with the archive's `changes.json`, if it has one. The error says why the settings can't be restored.
 pub type RestorePlanner =
     Box<dyn Fn(Option<&[u8]>, &PendingRestore) -> Result<RestorePlan, String> + Send + Sync>;
@@ -360,6 +364,7 @@ pub fn restore_scheduled_archive(
         (Existing::Keep, access_files())
     };
     let mut withheld: Vec<&str> = kept.iter().map(String::as_str).collect();
+    withheld.extend(Some(INSTALLATION_FILE).filter(|it| data_dir.join(it).exists()));
     let has_settings = data_dir.join(CHANGES_FILE).exists();
     if has_settings {
         withheld.extend([CHANGES_FILE, HISTORY_FILE]);

@@ -102,7 +102,11 @@ def test_a_restore_merges_settings_unless_it_is_told_to_replace_them(broker):
     ok(broker, "DELETE", "/rules/old")
     rule(broker, 'SELECT * FROM "t"', name="new")
     run(broker, "config", "set", window, "78")
+    # As if the archive were that of another site.
+    installation = broker.folder / "data/installation.json"
+    installation.write_text(json.dumps(json.loads(installation.read_text()) | {"id": "own"}))
     assert restore(broker, name) == ["new", "old"]
+    assert json.loads(installation.read_text())["id"] == "own"
     assert value(broker, window) == (77, "change") and window in logged(broker, "settings_replaced")
     assert broker.client("p").publish("new", "x", 1).code == 0x87
     assert "authorization.sources" in logged(broker, "settings_kept")
