@@ -39,7 +39,7 @@ def test_a_cluster_reports_its_level_and_takes_no_limit_below_it(start, tmp_path
     node.expect_log("config_refused.*sys/audit")
     rule = json.dumps({"sql": 'SELECT details FROM "$events/sys/audit"'})
     assert "needs feature level 4" in node.cli("config", "set", "rule_engine.rules.r", rule, *config).stderr
-    assert "needs feature level 4" in node.cli("request", "t", "x", "--expiry", "1h", *config).stderr
+    assert "need feature level 4" in node.cli("request", "t", "x", "--expiry", "1h", *config).stderr
 
     node.expect_log("config_refused.*overflow = auto")
     queue = ("config", "set", "mq.declared.q")
