@@ -58,7 +58,7 @@ fn withdrawal(broker: &mut Broker, payload: &str) -> AdminQuery {
     let AdminReply::Messages(Some(page)) = broker.query(0, AdminQuery::Messages(wanted)) else {
         unreachable!("the session exists");
     };
-    let (session, mut after) = (page.stored.unwrap(), None);
+    let (session, mut after) = (page.stored.expect("the session is stored"), None);
     loop {
         let read = Read::Queue { session, after };
         start(broker, AdminQuery::ReadStore(read));
