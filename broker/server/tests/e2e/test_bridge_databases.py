@@ -331,6 +331,7 @@ def kafka():
     cluster.remove()
 
 
+@pytest.mark.slow
 def test_no_message_harms_another_in_kafka(kafka, start):
     kafka.create("readings", config={"retention.ms": "-1"})
     # The bad message has a time in the far future.
