@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::{AuditRecord, Kind};
 use crate::request::LogFiles;
 
-/// The directory of the copies, with a subdirectory for each node ID.
-const COPIES: &str = "audit-copies";
+/// The directory of the copies, with a subdirectory for each node ID. Backups leave out names with `.log`.
+const COPIES: &str = "audit.log.copies";
 
 /// The origin of this node's entries. Other origins are node IDs.
 pub(super) const OWN: &str = "";

@@ -173,6 +173,8 @@ def test_a_tenant_follows_and_withdraws_only_its_own_commands(broker):
     assert ask("globex", "GET", f"{QUEUE}/{first}") == {"state": "absent"}
     assert ask("globex", "POST", "/request", request | {"clientid": "tenant:acme:d"}) == 404
     assert ask("acme", "DELETE", f"/request/{first}") is None
+    ok(broker, "PUT", "/tenants/acme", {"limits": {"max_sessions": 3}})
+    assert ask("acme", "POST", "/request", request) == 429
     device = broker.client("d", **PERSISTENT, **logins["acme"])
     device.publish(device.message().get("response_topic"), "opened", 1)
     command = ask("acme", "GET", f"/request/{second}")

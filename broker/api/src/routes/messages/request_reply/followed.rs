@@ -13,7 +13,7 @@ use broker_config::value::Interval;
 use broker_control::{BrokerHandle, FeatureLevel};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use shard_engine::{PublishRequest, Receipt, SubscriptionFilter};
+use shard_engine::{PublishRequest, Receipt, SubscriptionFilter, TenantLevel};
 use store_model::UnixMillis;
 use utoipa::ToSchema;
 use wire_message::{Message, PublisherId, Qos, Serial, TopicName};
@@ -138,6 +138,7 @@ pub(super) async fn send(
         ],
         "messages": [{"topic": receipts, "payload": json!(description).to_string(), "qos": 1}],
     });
+    check_session_limit(broker, namespace)?;
     namespace.charge(broker, 1, size(&command)).await?;
     create_session(context, session_of(namespace, serial), &session).await?;
     let published = publish_charged(broker, namespace, vec![command]).await;
@@ -167,6 +168,21 @@ fn check(broker: &BrokerHandle, request: &RequestMessage) -> Result<(u32, Qos), 
         return Ok((expiry_s(expiry.0), qos));
     };
     Err(Problem::bad_request(message))
+}
+
+/// Refuses a command while its tenant has no room for another session on this node. The shards exempt imported sessions.
+fn check_session_limit(broker: &BrokerHandle, namespace: &Namespace) -> Result<(), Problem> {
+    if let Some((name, store)) = namespace.tenant().zip(broker.tenants())
+        && let Some(tenant) = store.table().find(name)
+        && let Ok(limits) = store.limits(&store.record(name).unwrap_or_default())
+        && let Some(limit) = limits.max_sessions.finite()
+        && tenant.levels()[TenantLevel::Sessions as usize] >= u64::from(limit)
+    {
+        let message =
+            "the tenant's `max_sessions` is reached, and each followed command has a session";
+        return Err(Problem::new(ErrorCode::TooManyRequests, message));
+    }
+    Ok(())
 }
 
 /// The persistent session that gets the command: the named one, or else the only one, preferring those without a wildcard.
