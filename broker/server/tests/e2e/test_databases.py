@@ -409,11 +409,11 @@ def test_a_request_that_times_out_is_ended_by_closing_its_connection(start, kind
     with socket.create_server((HOST, 0)) as silent:
         address = f"{HOST}:{silent.getsockname()[1]}"
         place = {
-            "http": {"request": {"url": f"http://{address}/"}},
+            "http": {"http": {"url": f"http://{address}/"}},
             "ldap": {"ldap": {"url": f"ldap://{address}", "base_dn": "dc=example"}},
             "redis": {"database": {"server": address}},
         }
-        broker = start({"authentication": [{"backend": kind, "questions": {"timeout": "300ms"}} | place[kind]]})
+        broker = start({"authentication": [{"backend": kind, "questions": {"timeout": "1s"}} | place[kind]]})
         broker.expect_log("A backend does not answer")
         assert code(broker, "alice") == SERVER_UNAVAILABLE
         silent.settimeout(30)
