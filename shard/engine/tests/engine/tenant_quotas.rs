@@ -182,6 +182,7 @@ fn retained_messages_are_limited_and_recounted_after_a_crash() {
         assert_eq!(total(&acme, TenantTotal::MessagesRefused), refused);
     }
     assert_eq!(broker.count(|it| it.messages_retained_dropped), 3);
+    assert_eq!(broker.count(|it| it.messages_retained_dropped_full), 0);
     broker.advance(Duration::from_secs(5));
     let (_broker, recovered) = with_acme(limits, broker.crash());
     for kind in [TenantLevel::RetainedMessages, TenantLevel::RetainedBytes] {

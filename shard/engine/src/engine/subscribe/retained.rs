@@ -31,6 +31,8 @@ use crate::settings::{RetainedSettings, Settings};
 pub(crate) enum Excess {
     /// The limit on messages or bytes is reached.
     Full,
+    /// A limit of the topic's tenant is reached, which is no fault of the broker.
+    Tenant,
     /// The payload exceeds the size limit.
     TooLarge,
 }
@@ -107,6 +109,7 @@ impl Excess {
         counters.messages_retained_dropped += 1;
         match self {
             Self::Full => counters.messages_retained_dropped_full += 1,
+            Self::Tenant => {}
             Self::TooLarge => counters.messages_retained_dropped_too_large += 1,
         }
     }
@@ -206,11 +209,11 @@ impl Engine {
                     self.write_retained(message, now);
                     return Ok(());
                 }
-                Err(Excess::Full) => (Excess::Full, NotRetained::Full),
+                Err(full @ (Excess::Full | Excess::Tenant)) => (full, NotRetained::Full),
                 Err(Excess::TooLarge) => (Excess::TooLarge, NotRetained::TooLarge),
             }
         } else {
-            (Excess::Full, NotRetained::TenantFull)
+            (Excess::Tenant, NotRetained::TenantFull)
         };
         excess.count(&mut self.clients.counters);
         if retaining != Retaining::Client {
