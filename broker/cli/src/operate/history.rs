@@ -24,7 +24,7 @@ pub(super) fn history(
         writeln!(
             out,
             "{:<19} {:>9} {:>9} {:>9} {:>8} {:>8} {:>5} {:>9}",
-            "TIME (UTC)", "IN/S", "OUT/S", "DROPPED", "CLIENTS", "SESSIONS", "CPU", "MEMORY"
+            "TIME (UTC)", "IN/S", "OUT/S", "DROPPED", "CLIENTS", "SESSIONS", "CPU", "RESIDENT"
         )?;
     }
     for step in steps.as_array().into_iter().flatten() {

@@ -71,6 +71,10 @@ def test_the_demo_needs_no_store_and_says_what_the_acl_denies(broker):
     save_form(broker, "sources", "file")
     ran = broker.cli("demo", "--config", str(broker.config_file()))
     assert ran.returncode == 1 and "subscription refused" in ran.stderr
+    acl = ok(broker, "GET", "/authorization/sources/file")
+    needed = ran.stderr.split("`")[1]
+    ok(broker, "PUT", "/authorization/sources/file", {"type": "file", "rules": f"{needed}\n{acl['rules']}"})
+    assert "13 simulated clients" in run(broker, "demo")
     run(broker, "demo", "--remove")
     assert_no_demo(broker)
 

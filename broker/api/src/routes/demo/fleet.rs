@@ -18,7 +18,9 @@ use tokio::task::AbortHandle;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use wire_client::{Client, Event, Settings, State};
 use wire_message::{Instant, Qos, TopicRef};
-use wire_mqtt::{Connect, FilterRequest, Publish, RetainHandling, SubscribeProperties, Version};
+use wire_mqtt::{
+    Connect, FilterRequest, Publish, ReasonCode, RetainHandling, SubscribeProperties, Version,
+};
 
 use crate::routes::local_client;
 
@@ -27,6 +29,7 @@ const MONITOR: u8 = 0;
 const SENSORS: u8 = 12;
 
 const USERNAME: &str = "skein:demo";
+const ACL_RULE: &str = "allow user skein:demo publish,subscribe demo/fleet/#";
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// The time between the starts of two clients, which spreads their messages.
@@ -168,7 +171,12 @@ fn result_of(event: &Event<'_>) -> Option<Result<(), String>> {
         | Event::Stray(..)
         | Event::Unsubscribed(_) => return None,
     };
-    Some(if code.is_error() {
+    let is_denied = code == ReasonCode::NotAuthorized && !matches!(event, Event::Refused(_));
+    Some(if is_denied {
+        Err(format!(
+            "{what}: the demo needs the ACL rule `{ACL_RULE}` above any that denies it"
+        ))
+    } else if code.is_error() {
         Err(format!("{what} ({code:?})"))
     } else {
         Ok(())

@@ -76,7 +76,7 @@ fn summary_lines(delta: Delta<'_>) -> Vec<String> {
     let for_bridges = now.sum("skein_action_queuing") + now.sum("skein_action_inflight");
     vec![
         format!(
-            "{} {}, up {}, {:.0} % of a processor, {} of memory",
+            "{} {}, up {}, {:.0} % of a processor, {} resident",
             label("node"),
             label("version"),
             format_uptime(now.value("skein_uptime_seconds")),
