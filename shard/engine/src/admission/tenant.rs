@@ -90,6 +90,8 @@ impl Default for TenantSettings {
 #[derive(Debug, Default)]
 pub struct Tenant {
     settings: ArcSwap<TenantSettings>,
+    /// The number of changes of `settings`.
+    version: AtomicU32,
     limiter: Arc<ConnectionLimiter>,
     subscriptions: Arc<AtomicU32>,
     /// By [`TenantLevel`], except for those that the two fields above count.
@@ -110,6 +112,8 @@ pub struct TenantPermit {
     subscriptions: AtomicU32,
     /// The messages and bytes of its connection that the tenant's totals include: those received, then those sent.
     counted: [(AtomicU32, AtomicU64); 2],
+    /// The version of the settings that its connection follows.
+    version: AtomicU32,
     /// A further permit whose limits also apply to the client.
     chained: Option<Arc<Self>>,
 }
@@ -136,12 +140,13 @@ impl Tenant {
 
     /// Changes its limits, and returns whether they differ. What exceeds them stays.
     ///
-    /// A connected client without rate limits gets one at the next [`crate::AdminQuery::MeterTenants`].
+    /// A connected client that had no rate limit, or waits for one, gets the new rates at the next [`crate::AdminQuery::MeterTenants`].
     pub fn set_settings(&self, settings: TenantSettings) -> bool {
         let is_changed = **self.settings() != settings;
         if is_changed {
             self.settings.store(Arc::new(settings));
             self.limiter.refill();
+            self.version.fetch_add(1, Ordering::Release);
         }
         is_changed
     }
@@ -273,6 +278,7 @@ impl Tenant {
             has_slot: AtomicBool::new(has_slot),
             subscriptions: AtomicU32::new(0),
             counted: Default::default(),
+            version: AtomicU32::new(self.version.load(Ordering::Acquire)),
             chained: None,
         }
     }
@@ -288,6 +294,12 @@ impl TenantPermit {
     /// The client's tenant, or its zone if it has none.
     pub(crate) fn tenant(&self) -> &Tenant {
         self.chained.as_deref().map_or(&*self.tenant, Self::tenant)
+    }
+
+    /// Whether the tenant's limits have changed since the last call, or since the permit was acquired.
+    pub(crate) fn take_change(&self) -> bool {
+        let version = self.tenant().version.load(Ordering::Acquire);
+        self.version.swap(version, Ordering::Relaxed) != version
     }
 
     /// Adds to the tenant's totals what the client's connection has received and sent since the last call.

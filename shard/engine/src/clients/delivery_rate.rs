@@ -6,9 +6,9 @@
 use shard_session::{Charge, Limiter};
 use wire_message::{Instant, MessageRef, Qos};
 
-use super::Clients;
 use super::connection::Connection;
 use super::listeners::Listeners;
+use super::{Clients, Wait};
 use crate::admission::{Cost, DeliveryRates, Rates, TenantPermit};
 use crate::interface::Cause;
 use crate::key::{ConnectionKey, SessionKey};
@@ -104,6 +104,22 @@ impl Connection {
         let wait = buckets.acquire(settings, throttle.tenant.as_deref(), cost, now);
         counters.delivery_throttled += u64::from(wait.is_some());
         wait
+    }
+
+    /// Has what waits for a rate limit, in either direction, charged anew. Returns whether its timer must fire for that.
+    pub(super) fn end_rate_waits(&mut self, now: Instant) -> bool {
+        let Some(throttle) = self.throttle.as_deref_mut() else {
+            return false;
+        };
+        if let Some(buckets) = throttle.deliveries.as_deref_mut() {
+            (buckets.until, buckets.is_reserved) = (now, false);
+        }
+        if let Some(pending) = self.pending.as_deref_mut()
+            && matches!(pending.waiting, Some(Wait::Rate(_)))
+        {
+            (pending.waiting, pending.charged) = (Some(Wait::Rate(now)), false);
+        }
+        true
     }
 
     /// Whether deliveries to the client are rate-limited.

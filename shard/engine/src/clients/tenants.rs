@@ -135,7 +135,7 @@ impl Clients {
         }
     }
 
-    /// Adds the traffic of open connections to their tenants' totals, and enables the rate limits that are new.
+    /// Adds the traffic of open connections to their tenants' totals, and applies the rate limits that have changed.
     ///
     /// It visits a bounded number of sessions, beginning at index `from`, and returns the index at which to continue.
     pub(crate) fn meter_tenants(&mut self, from: u32) -> Option<u32> {
@@ -144,12 +144,18 @@ impl Clients {
             let key = next?;
             if let Some(session) = self.sessions.get(key)
                 && let Some(permit) = session.grant().and_then(|it| it.tenant.as_ref())
-                && let Some(connection) = session.connection
-                && let Some(connection) = self.connections.get_mut(connection)
+                && let Some(connection_key) = session.connection
+                && let Some(connection) = self.connections.get_mut(connection_key)
             {
                 permit.count_traffic(connection.received, connection.sent);
-                connection.limit_shared(permit);
-                connection.plain &= !connection.is_delivery_limited();
+                if permit.take_change() {
+                    let now = self.now;
+                    connection.limit_shared(permit);
+                    connection.plain &= !connection.is_delivery_limited();
+                    if connection.end_rate_waits(now) {
+                        self.arm_connection(connection_key, now);
+                    }
+                }
             }
             next = self.sessions.key_from(key.index() + 1);
         }

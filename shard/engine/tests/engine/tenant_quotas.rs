@@ -252,8 +252,11 @@ fn new_limits_apply_to_connected_clients() {
     });
     meter(&mut broker);
     assert_eq!(acknowledged(&mut broker), 1);
-    broker.advance(Duration::from_secs(1));
+    // The waiting message does not sit out the former rate.
     acme.set_settings(TenantSettings::default());
+    meter(&mut broker);
+    broker.advance(Duration::from_millis(200));
+    assert_eq!(broker.take(client).len(), 1);
     assert_eq!(acknowledged(&mut broker), 2);
     // Not even a takeover gets into a removed tenant.
     acme.set_settings(TenantSettings::removed());
