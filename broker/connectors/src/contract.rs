@@ -133,9 +133,6 @@ pub trait Action: Sized + Send + Sync + 'static {
         items: &[Self::Item],
     ) -> Result<(), Failure>;
 
-    /// Reports that [`Action::send`] has timed out. A connection that requests share, and answers in order, is then useless.
-    fn timed_out(&self, _connection: &Connection<Self::Connector>) {}
-
     /// Checks the action's own target, such as a table. This only sets the action's status.
     async fn check(&self, _connection: &Connection<Self::Connector>) -> Result<(), String> {
         Ok(())

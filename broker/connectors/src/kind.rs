@@ -145,7 +145,6 @@ pub(crate) trait AnyAction: Send + Sync {
     fn push(&self, items: &mut AnyItems, output: &Output<'_>, entry: &Entry) -> Result<(), String>;
     fn parts(&self, items: &AnyItems, bytes_max: usize) -> Option<Vec<usize>>;
     async fn request(&self, connection: &AnyConnection, items: &AnyItems) -> Result<(), Failure>;
-    fn give_up(&self, connection: &AnyConnection);
     async fn health(&self, connection: &AnyConnection) -> Result<(), String>;
 }
 
@@ -173,10 +172,6 @@ impl<A: Action> AnyAction for A {
     async fn request(&self, connection: &AnyConnection, items: &AnyItems) -> Result<(), Failure> {
         let (connection, items) = (cast(&**connection), cast::<Vec<A::Item>>(items));
         self.send(connection, items).await
-    }
-
-    fn give_up(&self, connection: &AnyConnection) {
-        self.timed_out(cast(&**connection));
     }
 
     async fn health(&self, connection: &AnyConnection) -> Result<(), String> {

@@ -69,6 +69,9 @@ impl Connector for MySql {
     }
 
     async fn check(&self, server: &Self) -> Result<(), String> {
+        if server.pool.skips_check() {
+            return Ok(());
+        }
         let mut lease = server.lease().await?;
         let pong = lease.session.connection.ping().await;
         pong.map_err(|error| message(&error))?;
@@ -126,6 +129,9 @@ impl Action for MySqlAction {
     }
 
     async fn check(&self, server: &MySql) -> Result<(), String> {
+        if server.pool.skips_check() {
+            return Ok(());
+        }
         let mut lease = server.lease().await?;
         let connection = &mut lease.session.connection;
         // Closing it keeps it out of the cache, so the next check asks the server again.

@@ -71,6 +71,9 @@ impl Connector for PostgreSql {
     }
 
     async fn check(&self, server: &Self) -> Result<(), String> {
+        if server.pool.skips_check() {
+            return Ok(());
+        }
         let lease = server.lease().await?;
         let checked = lease.session.client.check_connection().await;
         checked.map_err(|error| message(&error))?;
@@ -143,6 +146,11 @@ impl Action for PostgreSqlAction {
     }
 
     async fn check(&self, server: &PostgreSql) -> Result<(), String> {
+        if server.pool.skips_check() {
+            // The next request prepares the statement instead.
+            *self.types.lock().await = None;
+            return Ok(());
+        }
         let mut lease = server.lease().await?;
         let prepared = self.prepare(&mut lease.session.client).await;
         lease.release();

@@ -5,6 +5,7 @@ mod stream;
 
 use core::num::NonZeroU8;
 use core::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 use broker_net::redis::{Dialer, Discovery, Link, RedisServers, RedisTopology};
@@ -12,7 +13,6 @@ use broker_net::{Login, Trust};
 pub(crate) use command::RedisAction;
 use serde::{Deserialize, Serialize};
 pub(crate) use stream::RedisSource;
-use tokio::sync::watch;
 use utoipa::ToSchema;
 
 use crate::Error;
@@ -116,52 +116,59 @@ impl Settings for RedisSettings {
 
 /// The connector.
 pub(crate) struct Redis {
-    dialer: Dialer,
+    dialer: Arc<Dialer>,
     inflight: usize,
     is_cluster: bool,
 }
 
-/// The connection that all actions share.
-pub(crate) struct SharedLink {
-    link: Link,
-    /// Whether a batch has timed out. Redis discards the commands that wait only when their connection closes.
-    is_stuck: watch::Sender<bool>,
+/// The connections of a connector: at most one for each concurrent request, and one for health checks.
+///
+/// A request owns its connection, because Redis discards the commands that wait only when that closes.
+pub(crate) struct Links {
+    dialer: Arc<Dialer>,
+    health: Link,
+    idle: Mutex<Vec<Link>>,
 }
 
-impl SharedLink {
-    /// The result of `work`, or an error as soon as the connection is stuck, so that all its users release it.
-    async fn unless_stuck<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
-        let mut is_stuck = self.is_stuck.subscribe();
-        let stuck = async { _ = is_stuck.wait_for(|it| *it).await };
-        tokio::select! {
-            biased;
-            () = stuck => Err("the connection is closed after a request timed out".to_owned()),
-            result = work => Ok(result),
+impl Links {
+    /// An idle connection to the master, or else a new one.
+    async fn take(&self) -> Result<Link, String> {
+        self.idle().retain(|link| link.check_master().is_ok());
+        let idle = self.idle().pop();
+        match idle {
+            Some(link) => Ok(link),
+            None => self.dialer.open().await,
         }
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Link>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[async_trait]
 impl Connector for Redis {
     type Settings = RedisSettings;
-    type Connection = SharedLink;
+    type Connection = Links;
 
     fn new(settings: RedisSettings) -> Result<Self, Error> {
+        let servers = settings.parameters.to_servers(&settings.ssl)?;
         Ok(Self {
             inflight: settings.parameters.pool_size.get().into(),
             is_cluster: settings.parameters.redis_type == Topology::Cluster,
-            dialer: Dialer::new(&settings.parameters.to_servers(&settings.ssl)?, DISCOVERY)?,
+            dialer: Arc::new(Dialer::new(&servers, DISCOVERY)?),
         })
     }
 
-    async fn connect(&self, _: &Identity) -> Result<SharedLink, String> {
-        Ok(SharedLink {
-            link: self.dialer.open().await?,
-            is_stuck: watch::Sender::new(false),
+    async fn connect(&self, _: &Identity) -> Result<Links, String> {
+        Ok(Links {
+            dialer: Arc::clone(&self.dialer),
+            health: self.dialer.open().await?,
+            idle: Mutex::default(),
         })
     }
 
-    async fn check(&self, shared: &SharedLink) -> Result<(), String> {
-        shared.unless_stuck(shared.link.check()).await?
+    async fn check(&self, links: &Links) -> Result<(), String> {
+        links.health.check().await
     }
 }

@@ -1,19 +1,25 @@
 //! The Redis action: one command per message.
 
+use core::time::Duration;
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 use broker_net::redis::{Link, message};
-use redis::{Cmd, Pipeline, RedisError, Value, cmd};
+use futures_util::future::join_all;
+use redis::aio::MultiplexedConnection;
+use redis::{Cmd, ErrorKind, Pipeline, RedisError, Value, cmd};
 use serde::{Deserialize, Serialize};
 use shard_rules::Output;
+use tokio::time::timeout;
 use utoipa::ToSchema;
 
-use super::{Redis, SharedLink};
+use super::{Links, Redis};
 use crate::contract::{Action, Batching, Failure, Settings};
 use crate::setting::Templated;
 use crate::skeleton::is_constant;
 use crate::{Entry, Error};
 
-/// Commands that change the state of the shared connection, or do not have exactly one reply.
+/// Commands that change the state of the connection, or do not have exactly one reply.
 const STATEFUL: [&str; 13] = [
     "AUTH",
     "CLIENT",
@@ -44,6 +50,24 @@ const RETRIED_TEXTS: [&str; 11] = [
     READ_ONLY,
     "The user executing the script can't",
 ];
+
+/// Codes of the replies that describe a node of a cluster, or its slots.
+const NODE_CODES: [&str; 11] = [
+    "ASK",
+    "BUSY",
+    "CLUSTERDOWN",
+    "LOADING",
+    "MASTERDOWN",
+    "MISCONF",
+    "MOVED",
+    "NOREPLICAS",
+    "OOM",
+    "READONLY",
+    "TRYAGAIN",
+];
+
+/// A node of a cluster is down if it does not reply in this time. Redis itself reports `BUSY` after 5 seconds.
+const NODE_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Part of a replica's reply to a write.
 const READ_ONLY: &str = "READONLY You can't write";
@@ -83,7 +107,8 @@ pub(crate) struct RedisAction {
 impl Action for RedisAction {
     type Connector = Redis;
     type Parameters = RedisParameters;
-    type Item = Cmd;
+    /// The key of the client, and the command.
+    type Item = (u64, Cmd);
 
     fn new(parameters: RedisParameters, connector: &Redis) -> Result<Self, Error> {
         let (words, min_replicas) = (parameters.command_template, parameters.min_replicas);
@@ -114,7 +139,7 @@ impl Action for RedisAction {
         Batching::new(500, self.inflight)
     }
 
-    fn render(&self, output: &Output<'_>, _: &Entry) -> Result<Cmd, String> {
+    fn render(&self, output: &Output<'_>, entry: &Entry) -> Result<(u64, Cmd), String> {
         let mut command = Cmd::new();
         let mut count = 0_usize;
         for word in &self.words {
@@ -133,56 +158,115 @@ impl Action for RedisAction {
                 "expected fields with values, as `map_to_redis_hset_args` gives them".to_owned(),
             );
         }
-        Ok(command)
+        Ok((entry.key, command))
     }
 
-    async fn send(&self, shared: &SharedLink, commands: &[Cmd]) -> Result<(), Failure> {
-        let result = shared.unless_stuck(self.execute(&shared.link, commands));
-        result.await.map_err(Failure::Retry)?
-    }
-
-    fn timed_out(&self, shared: &SharedLink) {
-        shared.is_stuck.send_replace(true);
-    }
-}
-
-impl RedisAction {
-    async fn execute(&self, link: &Link, commands: &[Cmd]) -> Result<(), Failure> {
-        let mut results = Vec::with_capacity(commands.len());
-        if let Link::Server { connection, .. } = link {
-            // Without this, each retry would run the commands again while a replica is missing.
-            self.check_replication(link).await.map_err(Failure::Retry)?;
-            let mut pipeline = Pipeline::with_capacity(commands.len());
-            for command in commands {
-                pipeline.add_command(command.clone());
+    async fn send(&self, links: &Links, commands: &[(u64, Cmd)]) -> Result<(), Failure> {
+        let link = links.take().await.map_err(Failure::Unavailable)?;
+        let (result, is_usable) = match &link {
+            Link::Server { connection, .. } => {
+                let result = self
+                    .run_on_server(&link, connection.clone(), commands)
+                    .await;
+                let is_usable = result.is_ok() || link.check().await.is_ok();
+                (result, is_usable)
             }
-            let mut connection = connection.clone();
-            let replies = pipeline.ignore_errors().query_async(&mut connection).await;
-            let replies: Vec<Value> = replies.map_err(|error| Failure::Retry(message(&error)))?;
-            let result = |reply: Value| reply.extract_error().map(drop).map_err(|it| failure(&it));
-            results.extend(replies.into_iter().map(result));
-            for result in &results {
-                if let Err(Failure::Retry(reply)) = result
-                    && reply.contains(READ_ONLY)
-                {
-                    link.demote(reply);
-                }
+            Link::Cluster(_) => {
+                let (results, has_timed_out) = run_in_cluster(&link, commands).await;
+                (Ok(results), !has_timed_out)
             }
-            self.check_replication(link).await.map_err(Failure::Retry)?;
-        } else {
-            // A pipeline cannot span slots, and concurrent commands could be reordered.
-            for command in commands {
-                results.push(match results.last() {
-                    Some(retry @ Err(Failure::Retry(_))) => Result::clone(retry),
-                    _ => link.query::<()>(command).await.map_err(|it| failure(&it)),
-                });
-            }
+        };
+        if let Err(reason) = link.check_master() {
+            links.health.demote(&reason);
         }
+        if is_usable {
+            links.idle().push(link);
+        } else {
+            // The others have probably failed too.
+            links.idle().clear();
+        }
+        let results = result.map_err(Failure::Retry)?;
         if results.iter().all(Result::is_ok) {
             Ok(())
         } else {
             Err(Failure::Each(results))
         }
+    }
+}
+
+/// The result of each command, and whether one has timed out.
+///
+/// A pipeline cannot span slots. Each client's commands run in turn, and the clients concurrently.
+async fn run_in_cluster(link: &Link, commands: &[(u64, Cmd)]) -> (Vec<Result<(), Failure>>, bool) {
+    let mut clients = BTreeMap::<u64, Vec<usize>>::new();
+    for (index, (key, _)) in commands.iter().enumerate() {
+        clients.entry(*key).or_default().push(index);
+    }
+    let mut runs = Vec::with_capacity(clients.len());
+    for indexes in clients.values() {
+        runs.push(run_in_turn(link, commands, indexes));
+    }
+    let runs = join_all(runs).await;
+    let (mut results, mut has_timed_out) = (vec![Ok(()); commands.len()], false);
+    for (indexes, (own, is_late)) in clients.values().zip(runs) {
+        has_timed_out |= is_late;
+        for (&index, result) in indexes.iter().zip(own) {
+            results[index] = result;
+        }
+    }
+    (results, has_timed_out)
+}
+
+/// Runs the commands at `indexes` until one must be repeated. Returns their results, and whether one has timed out.
+async fn run_in_turn(
+    link: &Link,
+    commands: &[(u64, Cmd)],
+    indexes: &[usize],
+) -> (Vec<Result<(), Failure>>, bool) {
+    let mut results = Vec::with_capacity(indexes.len());
+    for &index in indexes {
+        let reply = timeout(NODE_REPLY_TIMEOUT, link.query::<()>(&commands[index].1)).await;
+        let has_timed_out = reply.is_err();
+        let result = match reply {
+            Ok(reply) => reply.map_err(|error| cluster_failure(&error)),
+            Err(_) => Err(Failure::Delayed("a node does not reply".to_owned())),
+        };
+        if matches!(result, Err(Failure::Retry(_) | Failure::Delayed(_))) {
+            results.resize(indexes.len(), result);
+            return (results, has_timed_out);
+        }
+        results.push(result);
+    }
+    (results, false)
+}
+
+impl RedisAction {
+    /// Runs the commands in one pipeline, and returns the result of each.
+    async fn run_on_server(
+        &self,
+        link: &Link,
+        mut connection: MultiplexedConnection,
+        commands: &[(u64, Cmd)],
+    ) -> Result<Vec<Result<(), Failure>>, String> {
+        // Without this, each retry would run the commands again while a replica is missing.
+        self.check_replication(link).await?;
+        let mut pipeline = Pipeline::with_capacity(commands.len());
+        for (_, command) in commands {
+            pipeline.add_command(command.clone());
+        }
+        let replies = pipeline.ignore_errors().query_async(&mut connection).await;
+        let replies: Vec<Value> = replies.map_err(|error| message(&error))?;
+        let result = |reply: Value| reply.extract_error().map(drop).map_err(|it| failure(&it));
+        let results: Vec<_> = replies.into_iter().map(result).collect();
+        for result in &results {
+            if let Err(Failure::Retry(reply)) = result
+                && reply.contains(READ_ONLY)
+            {
+                link.demote(reply);
+            }
+        }
+        self.check_replication(link).await?;
+        Ok(results)
     }
 
     /// Checks that the server is still the master, and that enough replicas have all earlier writes.
@@ -232,6 +316,19 @@ fn failure(error: &RedisError) -> Failure {
     }
 }
 
+/// An error of one node delays only the clients whose keys it has.
+fn cluster_failure(error: &RedisError) -> Failure {
+    let is_unreachable = matches!(
+        error.kind(),
+        ErrorKind::Io | ErrorKind::ClusterConnectionNotFound
+    );
+    if is_unreachable || error.code().is_some_and(|code| NODE_CODES.contains(&code)) {
+        Failure::Delayed(message(error))
+    } else {
+        failure(error)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -249,14 +346,14 @@ mod tests {
         let action = command(&["SET", "k:${a}", "${a}"]).unwrap();
         let packed = render(&action, &json!({"a": "x\r\nDEL y"})).unwrap();
         let expected = "*3\r\n$3\r\nSET\r\n$10\r\nk:x\r\nDEL y\r\n$8\r\nx\r\nDEL y\r\n";
-        assert_eq!(packed.get_packed_command(), expected.as_bytes());
+        assert_eq!(packed.1.get_packed_command(), expected.as_bytes());
     }
 
     #[test]
     fn an_array_gives_the_fields_of_a_hash_only_where_a_word_is_lacking() {
         let packed = |words: &[&str], fields| {
             let command = render(&command(words).unwrap(), &json!({"f": fields}));
-            command.map(|it| it.get_packed_command())
+            command.map(|it| it.1.get_packed_command())
         };
         let pairs = || json!(["a", "1 2"]);
         assert_eq!(

@@ -11,7 +11,7 @@ use serde_json::Map;
 use tokio::time::{Instant, timeout};
 use utoipa::ToSchema;
 
-use super::{Redis, SharedLink};
+use super::{Links, Redis};
 use crate::contract::{Inlet, Settings, Source};
 use crate::skeleton::column_of;
 use crate::{Error, SourceMessage};
@@ -75,12 +75,7 @@ impl Source for RedisSource {
         Ok(parameters)
     }
 
-    async fn run(
-        &self,
-        redis: &Redis,
-        _: &SharedLink,
-        inlet: &dyn Inlet,
-    ) -> Result<Infallible, String> {
+    async fn run(&self, redis: &Redis, _: &Links, inlet: &dyn Inlet) -> Result<Infallible, String> {
         // A blocking read needs a connection of its own.
         let link = timeout(REPLY_TIMEOUT, redis.dialer.open()).await;
         let link = link.map_err(|_| "timed out while connecting")??;

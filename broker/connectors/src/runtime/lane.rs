@@ -241,10 +241,7 @@ impl Driver<'_> {
             let _inflight = Inflight::new(&producer.counters, entries.len());
             timeout(limit, producer.plan.action.request(connection, items)).await
         };
-        let result = result.unwrap_or_else(|_| {
-            producer.plan.action.give_up(connection);
-            Err(Failure::Retry(timed_out(limit)))
-        });
+        let result = result.unwrap_or_else(|_| Err(Failure::Retry(timed_out(limit))));
         let is_transient = result.as_ref().is_err_and(Failure::is_transient);
         let retried: Vec<_> = request.messages().iter().map(|it| it.is_retried).collect();
         let verdicts = self.update(|schedule, now| {

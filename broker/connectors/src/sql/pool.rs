@@ -1,6 +1,7 @@
 //! A pool of connections that are opened on demand.
 
 use core::num::NonZeroU8;
+use core::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -16,6 +17,8 @@ struct Shared<T> {
     idle: Mutex<Vec<T>>,
     permits: Semaphore,
     cancellations: Cancellations,
+    /// Whether the last lease that has ended was released, and no health check has begun since.
+    is_answering: AtomicBool,
 }
 
 /// A session in use. Unless it is [released](Lease::release), its request is cancelled and it is closed.
@@ -23,7 +26,17 @@ pub(crate) struct Lease<'a, T: Cancel> {
     /// It is dropped before the permit, so the next user waits for the cancellation.
     pub(crate) session: Guard<'a, T>,
     pool: &'a Pool<T>,
+    unanswered: Unanswered<'a>,
     _permit: SemaphorePermit<'a>,
+}
+
+/// Clears [`Shared::is_answering`] when it is dropped.
+struct Unanswered<'a>(&'a AtomicBool);
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Relaxed);
+    }
 }
 
 impl<T> Pool<T> {
@@ -32,6 +45,7 @@ impl<T> Pool<T> {
             idle: Mutex::default(),
             permits: Semaphore::new(size.get().into()),
             cancellations: Cancellations::default(),
+            is_answering: AtomicBool::new(false),
         }))
     }
 
@@ -39,6 +53,14 @@ impl<T> Pool<T> {
     pub(crate) fn reopen(&self) -> Self {
         self.idle().clear();
         Self(Arc::clone(&self.0))
+    }
+
+    /// Whether a health check passes without a session: requests use all of them, and the last one got its response.
+    ///
+    /// Otherwise the caller takes a lease. Checks wait for each other.
+    pub(crate) fn skips_check(&self) -> bool {
+        let is_busy = self.0.permits.available_permits() == 0;
+        self.0.is_answering.fetch_and(is_busy, Relaxed) && is_busy
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<T>> {
@@ -55,6 +77,7 @@ impl<T: Cancel> Pool<T> {
     ) -> Result<Lease<'_, T>, E> {
         let permit = self.0.permits.acquire().await;
         let permit = permit.expect("the semaphore is never closed");
+        let unanswered = Unanswered(&self.0.is_answering);
         self.0.cancellations.wait().await;
         self.idle().retain(is_open);
         let idle = self.idle().pop();
@@ -65,6 +88,7 @@ impl<T: Cancel> Pool<T> {
         Ok(Lease {
             session: self.0.cancellations.guard(session),
             pool: self,
+            unanswered,
             _permit: permit,
         })
     }
@@ -80,6 +104,8 @@ impl<T: Cancel> Lease<'_, T> {
     /// Returns a session that is known to be usable.
     pub(crate) fn release(self) {
         self.pool.idle().push(self.session.finish());
+        drop(self.unanswered);
+        self.pool.0.is_answering.store(true, Relaxed);
     }
 }
 
@@ -101,6 +127,21 @@ mod tests {
         async fn cancel(self) {
             _ = self.0.await;
         }
+    }
+
+    #[tokio::test]
+    async fn a_health_check_waits_for_no_request_until_one_is_given_up() {
+        let pool = Pool::new(NonZeroU8::MIN);
+        let lease = || pool.lease(|_| true, ready(Ok::<_, ()>(Session(oneshot::channel().1))));
+        assert!(!pool.skips_check());
+        let check = lease().await.unwrap();
+        assert!(!pool.skips_check());
+        check.release();
+        let request = lease().await.unwrap();
+        assert!(pool.skips_check());
+        drop(request);
+        let _retry = lease().await.unwrap();
+        assert!(!pool.skips_check());
     }
 
     #[tokio::test]

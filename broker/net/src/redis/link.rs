@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use broker_values::Address;
 use redis::aio::MultiplexedConnection;
 use redis::cluster_async::ClusterConnection;
+use redis::cluster_routing::{RoutingInfo, SingleNodeRoutingInfo};
 use redis::{
     AsyncConnectionConfig, Cmd, FromRedisValue, RedisConnectionInfo, RedisError, RedisResult, cmd,
 };
@@ -68,7 +69,16 @@ impl Link {
     /// The server is unavailable, or no longer the master.
     pub async fn check(&self) -> Result<(), String> {
         self.check_master()?;
-        match self.query::<()>(&cmd("PING")).await {
+        let pong = match self {
+            Self::Server { .. } => self.query::<()>(&cmd("PING")).await,
+            // The driver would ask all masters, but the others serve their slots while one is down.
+            Self::Cluster(connection) => {
+                let any = RoutingInfo::SingleNode(SingleNodeRoutingInfo::Random);
+                let mut connection = connection.clone();
+                connection.route_command(cmd("PING"), any).await.map(drop)
+            }
+        };
+        match pong {
             Err(error) if error.code() != Some("NOPERM") => Err(message(&error)),
             _ => Ok(()),
         }
