@@ -20,8 +20,7 @@ const GROUPS: Record<string, string[]> = {
 };
 
 export interface IdentityProvider {
-  /** The keys of `dashboard.sso` that are its own. */
-  settings: Record<string, string>;
+  issuer: string;
   stop(): Promise<unknown>;
 }
 
@@ -54,24 +53,24 @@ export async function startOidcProvider(redirect: string): Promise<IdentityProvi
     const consent = { grantId: await grant.save() };
     return provider.interactionFinished(request, response, { login: { accountId }, consent });
   });
-  return { settings: { issuer }, stop: async () => server.close().closeAllConnections() };
+  return { issuer, stop: async () => server.close().closeAllConnections() };
 }
 
-/** It has the groups as realm roles in the ID token. */
+/** It has the groups in the ID token, by the mapper that the guide names. */
 export async function startKeycloak(redirect: string): Promise<IdentityProvider> {
   // It writes to its own folder.
   const folder = mkdtempSync("/var/tmp/skein-keycloak-");
   cpSync(KEYCLOAK, folder, { recursive: true });
   const mapper = {
-    name: "roles",
+    name: "groups",
     protocol: "openid-connect",
-    protocolMapper: "oidc-usermodel-realm-role-mapper",
-    config: { "claim.name": "realm_access.roles", multivalued: "true", "id.token.claim": "true" },
+    protocolMapper: "oidc-group-membership-mapper",
+    config: { "claim.name": "groups", "full.path": "false", "id.token.claim": "true" },
   };
   const realm = {
     realm: "staff",
     enabled: true,
-    roles: { realm: [...new Set(Object.values(GROUPS).flat())].map((name) => ({ name })) },
+    groups: [...new Set(Object.values(GROUPS).flat())].map((name) => ({ name })),
     clients: [
       {
         clientId: "skein",
@@ -81,8 +80,9 @@ export async function startKeycloak(redirect: string): Promise<IdentityProvider>
         protocolMappers: [mapper],
       },
     ],
-    users: Object.entries(GROUPS).map(([username, realmRoles], index) => ({
-      ...{ username, realmRoles, enabled: true, email: `${index}@example.org`, firstName: "A", lastName: "B" },
+    users: Object.entries(GROUPS).map(([username, groups], index) => ({
+      ...{ username, enabled: true, email: `${index}@example.org`, firstName: "A", lastName: "B" },
+      groups: groups.map((name) => `/${name}`),
       credentials: [{ type: "password", value: PASSWORD }],
     })),
   };
@@ -90,7 +90,9 @@ export async function startKeycloak(redirect: string): Promise<IdentityProvider>
   writeFileSync(join(folder, "data/import/staff-realm.json"), JSON.stringify(realm));
   const [port] = await freePorts(1);
   const options = ["start-dev", "--import-realm", "--http-host=127.0.0.1", `--http-port=${port}`];
-  const server = spawn(join(folder, "bin/kc.sh"), options, { detached: true });
+  // Optimising does not pay for a process that lives so briefly.
+  const env = { ...process.env, JAVA_OPTS_APPEND: "-XX:TieredStopAtLevel=1" };
+  const server = spawn(join(folder, "bin/kc.sh"), options, { detached: true, env });
   const ended = once(server, "close");
   let log = "";
   for (const output of [server.stdout, server.stderr]) output.on("data", (text) => (log += text));
@@ -112,5 +114,5 @@ export async function startKeycloak(redirect: string): Promise<IdentityProvider>
     await stop();
     throw error;
   }
-  return { settings: { issuer, role_claim: "realm_access.roles" }, stop };
+  return { issuer, stop };
 }

@@ -6,6 +6,8 @@ import { button, fill, listen, PASSWORD, test } from "./fixtures";
 import { CLIENT_SECRET, KEYCLOAK, startKeycloak, startOidcProvider } from "./providers";
 
 const SSO = "Log in with single sign-on";
+/** Keycloak prepares each of its pages at the first request. */
+const SLOW_PROVIDER = { timeout: 180_000 };
 
 /** A load balancer that signs people in by a cookie. It sends each request to the next node, and a callback never to the node of its login. */
 async function startBalancer(nodes: Broker[]) {
@@ -33,9 +35,11 @@ async function story(page: Page, nodes: Broker[], startProvider: typeof startOid
   async function logIn(username: string) {
     await resetCookies();
     await button(page, SSO).click();
-    await page.locator("[name=username]:not(.login *)").fill(username);
+    await button(page, "Sign In").waitFor(SLOW_PROVIDER);
+    await page.locator("[name=username]").fill(username);
     await page.locator("[name=password]").fill(PASSWORD);
-    await button(page, "Sign In").click();
+    await button(page, "Sign In").click(SLOW_PROVIDER);
+    await page.waitForURL(`${url}/**`, SLOW_PROVIDER);
   }
   /** The status that each node gives to the page's token. */
   async function sessionProbe() {
@@ -46,7 +50,7 @@ async function story(page: Page, nodes: Broker[], startProvider: typeof startOid
 
   try {
     await startCluster(nodes);
-    const sso = { ...provider.settings, clientid: "skein", secret: CLIENT_SECRET, dashboard_url: url };
+    const sso = { issuer: provider.issuer, clientid: "skein", secret: CLIENT_SECRET, dashboard_url: url };
     await nodes[2].api("POST", "/config/apply", { config: JSON.stringify({ dashboard: { sso } }) });
     await nodes[2].api("POST", "/users", { username: "admin", password: PASSWORD });
     await resetCookies();
@@ -92,6 +96,6 @@ test("staff log in at oidc-provider, on three nodes behind a proxy with a cookie
 
 test("staff log in at Keycloak", async ({ page, brokers }) => {
   test.skip(!existsSync(KEYCLOAK), "needs Keycloak: scripts/setup test --all");
-  test.setTimeout(900_000);
+  test.setTimeout(1_200_000);
   await story(page, [brokers(), brokers(), brokers()], startKeycloak);
 });
