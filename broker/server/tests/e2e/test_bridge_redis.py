@@ -1,6 +1,7 @@
 """Redis streams as a source, and actions behind Sentinel and in a cluster."""
 
 import contextlib
+import re
 
 import pytest
 
@@ -80,12 +81,17 @@ def test_an_action_follows_the_master_that_sentinel_names(servers, start):
     assert (first.tell("XLEN", "readings"), second.tell("XLEN", "readings")) == ("1", "2")
 
 
-def test_an_action_writes_to_all_nodes_of_a_cluster(servers, start):
-    nodes = [servers(Node(USER, "cluster-enabled yes")) for _ in range(2)]
+def cluster(servers) -> list[Node]:
+    nodes = [servers(Node(USER, "cluster-enabled yes", "cluster-require-full-coverage no")) for _ in range(2)]
     for number, node in enumerate(nodes):
         assert node.tell("CLUSTER", "ADDSLOTSRANGE", number * 8192, number * 8192 + 8191) == "OK"
     nodes[0].tell("CLUSTER", "MEET", HOST, nodes[1].port, nodes[1].bus_port)
     until(lambda: all("cluster_state:ok" in it.tell("CLUSTER", "INFO") for it in nodes), "it is a cluster", 30, 0.1)
+    return nodes
+
+
+def test_an_action_writes_to_all_nodes_of_a_cluster(servers, start):
+    nodes = cluster(servers)
     parameters = {"redis_type": "cluster", "servers": f"{HOST}:{nodes[0].port}", "password": SECRET}
     action = {"parameters.command_template": ["INCRBY", "key:${temp}", "${temp}"]}
     bridge = Bridge(start, example("Redis"), "redis", {"parameters": parameters}, action)
@@ -93,6 +99,48 @@ def test_an_action_writes_to_all_nodes_of_a_cluster(servers, start):
     bridge.finishes(20, failed=1)
     sizes = [int(node.tell("DBSIZE")) for node in nodes]
     assert sum(sizes) == 20 and all(sizes)
+
+
+def test_a_cluster_node_that_is_down_delays_only_its_clients(servers, start):
+    nodes = cluster(servers)
+    # Without a majority of the masters, the other node would stop too.
+    assert nodes[0].tell("CONFIG", "SET", "cluster-node-timeout", 600_000) == "OK"
+    parameters = {"redis_type": "cluster", "servers": f"{HOST}:{nodes[0].port}", "password": SECRET}
+    action = {"parameters.command_template": ["RPUSH", "${clientid}", "${temp}"]}
+    action |= {"resource_opts.reject_after": "100ms", "resource_opts.inflight_window": 1}
+    bridge = Bridge(start, example("Redis"), "redis", {"parameters": parameters}, action).connected()
+    # The key `a` is on the second node, and `b` on the first.
+    nodes[1].stop()
+    bridge.publish([1, 2, 3], client_id="a")
+    until(lambda: bridge.state(more="/metrics")["metrics"]["retried"], "a command has failed", 30, 0.05)
+    for count in range(1, 11):
+        bridge.publish([count], client_id="b")
+        bridge.finishes(count)
+    nodes[1].start()
+    bridge.finishes(13)
+    assert nodes[1].tell("LRANGE", "a", 0, -1).split() == ["1", "2", "3"]
+
+
+def test_a_timeout_repeats_no_command_of_another_action(servers, start):
+    redis = servers(Node(USER))
+    stuck = """
+    actions.redis.stuck { connector = main, parameters.command_template = [BLPOP, empty, "0"] }
+    actions.redis.stuck.resource_opts.request_timeout = 100ms
+    rule_engine.rules.stuck { sql = "SELECT * FROM \\"sensors/#\\"", actions = ["redis:stuck"] }
+    """
+    connector = {"parameters.server": f"{HOST}:{redis.port}", "parameters.password": SECRET}
+    action = {"parameters.command_template": ["BLMOVE", "from", "to", "LEFT", "RIGHT", "0"]}
+    bridge = Bridge(start, example("Redis") + stuck, "redis", connector, action)
+    bridge.publish([1])
+
+    def calls(command: str) -> int:
+        found = re.search(rf"cmdstat_{command}:calls=(\d+)", redis.tell("INFO", "commandstats"))
+        return int(found[1]) if found else 0
+
+    until(lambda: calls("blpop") >= 3 and "cmd=blmove" in redis.tell("CLIENT", "LIST"), "both wait", 30, 0.05)
+    redis.tell("RPUSH", "from", 1)
+    bridge.finishes(1)
+    assert bridge.state(more="/metrics")["metrics"]["retried"] == 0
 
 
 def test_an_action_leaves_a_writable_master_before_the_next_health_check(servers, start):
