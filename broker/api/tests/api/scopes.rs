@@ -38,7 +38,9 @@ async fn a_scoped_key_reaches_only_its_routes() {
     for (path, methods) in document["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
             let scope = operation["security"][0]["api_key"][0].as_str();
-            let is_account = ACCOUNTS.contains(&path.as_str());
+            // Removing a tenant deletes API keys.
+            let is_account = ACCOUNTS.contains(&path.as_str())
+                || path == "/tenants/{name}" && method == "delete";
             assert_eq!(
                 scope.is_none(),
                 is_account || UNSCOPED.contains(&path.as_str()),
@@ -53,7 +55,11 @@ async fn a_scoped_key_reaches_only_its_routes() {
                 // An MQTT connection can do what several scopes permit.
                 let needs_all = is_account || path == "/api/v5/mqtt/client";
                 // A request publishes and reads, and a removal deletes users and messages, so one scope is not enough.
-                let needs_two = ["/api/v5/request", "/api/v5/request/{id}", "/api/v5/devices/remove/bulk"];
+                let needs_two = [
+                    "/api/v5/request",
+                    "/api/v5/request/{id}",
+                    "/api/v5/devices/remove/bulk",
+                ];
                 let needs_more = needs_all || needs_two.contains(&path.as_str());
                 let is_open = !needs_more && scope.is_none_or(|scope| scope == known);
                 let context = format!("{method} {path} with {known}: {status} {body}");
