@@ -74,12 +74,6 @@ def ok(node, method, path, body=None, key=None, headers=None):
     return json.loads(text or "null")
 
 
-def each(function, items):
-    """The results in the order of `items`, from concurrent calls."""
-    with ThreadPoolExecutor(8) as pool:
-        return list(pool.map(function, items))
-
-
 def key_of(nodes, tenant):
     key = f"{tenant}:" + ok(nodes[0], "POST", "/api_key", {"name": tenant, "tenant": tenant})["api_secret"]
     until(lambda: all(call(it, "GET", "/devices", key=key)[0] == 200 for it in nodes), "all nodes know the key")
@@ -146,9 +140,9 @@ def names_of(node, key, clientid):
 def view(node, key, own):
     # Usage changes with the key's own requests.
     stable = [it for it in OPEN if it.startswith("GET") and it not in ("GET /subscribe", "GET /tenants/{name}")]
-    reads = each(lambda it: aim(node, key, it, own), stable)
-    lists = each(lambda it: ok(node, "GET", it, key=key), LISTS)
-    return reads, lists, each(lambda it: pages(node, key, it), [it for it in LISTS if "?" not in it])
+    reads = [aim(node, key, it, own) for it in stable]
+    lists = [ok(node, "GET", it, key=key) for it in LISTS]
+    return reads, lists, [pages(node, key, it) for it in LISTS if "?" not in it]
 
 
 def test_every_operation_keeps_two_tenants_apart_on_three_nodes(start, tmp_path, idle):
@@ -162,13 +156,10 @@ def test_every_operation_keeps_two_tenants_apart_on_three_nodes(start, tmp_path,
     assert {name for name, it in operations.items() if "A tenant's key may call" in json.dumps(it)} == set(OPEN)
     public = {name for name, it in operations.items() if it.get("security") == [{}]}
     assert len(public) < 10
-
-    def assert_closed(name):
+    for name in sorted(operations.keys() - OPEN.keys() - public):
         method, path = re.sub(r"\{\w+\}", "1", name).split()
         status, text = call(nodes[1], method, path, {}, acme)
         assert (status, "a tenant's key may not" in text) == (403, True), name
-
-    each(assert_closed, operations.keys() - OPEN.keys() - public)
     assert ok(nodes[0], "GET", "/status", key=acme) == ok(nodes[0], "GET", "/status", key="")
     for path in "/metrics", "/cluster", "/log/level":
         with pytest.raises(urllib.error.HTTPError, match="403"):
@@ -180,7 +171,7 @@ def test_every_operation_keeps_two_tenants_apart_on_three_nodes(start, tmp_path,
 
     def attempts(ids):
         every = [ids | {"name": "acme2", "clientid": clientid, "topic": topic} for clientid, topic in guesses]
-        return dict(each(lambda it: (it, [aim(nodes[1], acme, it, names) for names in every]), OPEN))
+        return {(it, names["clientid"]): aim(nodes[1], acme, it, names) for it in OPEN for names in every}
 
     alone = view(nodes[2], acme, own), attempts({it: "0" * len(own[it]) for it in ("id", "msgid")})
     reads, lists, paged = alone[0]
