@@ -53,3 +53,12 @@ test("a broker with sessions offers the demo too, and asks first", async ({ page
   await expect(button(page, "Remove the demo")).toBeVisible();
   await expect(button(page, "Start the demo")).toHaveCount(0);
 });
+
+test("a demo that has lost its sensors starts again from its banner", async ({ page, broker }) => {
+  await page.route("**/api/v5/demo", (route) =>
+    route.request().method() === "GET" ? route.fulfill({ json: { installed: true, clients: 0 } }) : route.continue(),
+  );
+  await open(page, broker, "/clients");
+  await button(page, "Start again").click();
+  await expect.poll(async () => (await broker.api("GET", "/demo")).clients).toBe(13);
+});

@@ -44,6 +44,14 @@ def test_the_demo_opens_no_access_and_leaves_nothing(broker):
     assert ok(broker, "POST", "/streams", STREAM)["stats"]["messages"] == 0
 
 
+def test_the_demo_starts_again_after_a_restart(broker):
+    run(broker, "demo")
+    broker.terminate()
+    broker.start()
+    assert ok(broker, "GET", "/demo") == {"installed": True, "clients": 0}
+    assert ok(broker, "POST", "/demo") == {"installed": True, "clients": 13}
+
+
 def test_the_demo_leaves_alone_what_has_its_names(broker):
     ok(broker, "POST", "/streams", STREAM)
     rule(broker, 'SELECT * FROM "t"', name="demo_fahrenheit")

@@ -74,6 +74,8 @@ export function TestPane({ statements, actions = [], sample }: Props) {
     queryKey: ["sample", source],
     queryFn: () => testSql(`SELECT * FROM "${source}"`, { event_type: source }),
     enabled: isSource,
+    // Another sample would replace what the user has typed.
+    staleTime: "static",
   }).data;
   const sampleColumns = sourceSample ?? event?.test_columns ?? {};
   const [captured, setCaptured] = useState(sample);

@@ -1,7 +1,7 @@
 import { Link } from "react-router";
 import { api } from "../api/client";
 import { SLOW, useGet } from "../api/queries";
-import { t } from "../locale/translate";
+import { brokerText, t } from "../locale/translate";
 import { Command } from "./controls";
 import { perform } from "./overlays";
 
@@ -20,8 +20,11 @@ export function DemoBanner() {
             {name}
           </Link>
         ))}
-        {demo.problem && <div className="warn">{demo.problem}</div>}
+        {demo.problem && <div className="warn">{brokerText(demo.problem)}</div>}
       </div>
+      {(demo.clients === 0 || demo.problem) && (
+        <Command label={t("Start again")} onClick={() => perform(() => api.POST("/demo"))} />
+      )}
       <Command label={t("Remove the demo")} onClick={() => perform(() => api.DELETE("/demo"), t("Done"))} />
     </section>
   );

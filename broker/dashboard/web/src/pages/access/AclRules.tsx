@@ -19,6 +19,7 @@ import { setEnabled } from "./Chain";
 import { ClientIdWarning } from "./ClientIdWarning";
 import { approveChange, sourceChain, SOURCES } from "./impact";
 import { openImport } from "./importing";
+import { overridingRule } from "./shadowing";
 
 type Rule = Schemas["RuleRecord"];
 type Owner = Schemas["OwnRules"];
@@ -92,6 +93,19 @@ function addRule(kind: string) {
   });
 }
 
+function Overridden({ rules, index }: { rules: Rule[]; index: number }) {
+  const found = overridingRule(rules, index);
+  if (!found) return null;
+  const { topic } = found.by;
+  return (
+    <div className="warn">
+      {found.stillDenies
+        ? t("The earlier rule for {topic} allows these topics. This one only denies wider subscriptions.", { topic })
+        : t("Never matches: the earlier rule for {topic} decides first.", { topic })}
+    </div>
+  );
+}
+
 function RuleTable({ kind }: { kind: string }) {
   const { search } = useFilters("search");
   const {
@@ -145,7 +159,16 @@ function RuleTable({ kind }: { kind: string }) {
               ],
               [t("Operation"), ({ rule }) => keyword(rule.action)],
               [t("Topic filter"), ({ rule }) => <Mono>{rule.topic}</Mono>],
-              [t("Conditions"), ({ rule }) => <Tags items={conditions(rule)} />],
+              [
+                t("Conditions"),
+                ({ owner, rule, index }) => (
+                  <>
+                    <Tags items={conditions(rule)} />
+                    <Overridden rules={owner.rules} index={index} />
+                  </>
+                ),
+                "wrap",
+              ],
             ]}
             controls={({ owner, rule, index }) => (
               <>

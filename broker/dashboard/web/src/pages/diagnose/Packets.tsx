@@ -1,3 +1,4 @@
+import { useDebouncedValue } from "@mantine/hooks";
 import { NativeSelect } from "@mantine/core";
 import { ArrowLeft, ArrowRight, Play, CircleStop } from "lucide-react";
 import { useEffect, useState } from "react";
@@ -27,7 +28,10 @@ export function Packets() {
   const [by, setBy] = useParam("by", "topic");
   const [value] = useParam("value");
   const [isRunning, setRunning] = useState(false);
-  const watched = isRunning && value ? url`/watch?${by}=${value}&payload=true` : undefined;
+  const wanted = isRunning && value ? url`/watch?${by}=${value}&payload=true` : undefined;
+  // The broker limits concurrent watches, so not every keystroke starts one.
+  const [settled] = useDebouncedValue(wanted, 400);
+  const watched = wanted && (settled ?? wanted);
   const [failure, setFailure] = useState<string>();
   const { items, add, clear } = useRecent<Schemas["SeenPacket"]>();
   useEffect(() => {

@@ -37,7 +37,11 @@ export function NodeTable({ drainable }: { drainable?: string[] }) {
         [t("I/O backend"), (row) => row.io],
         [t("Uptime"), (row) => duration(row.uptime)],
         [t("Connections"), (row) => count(row.live_connections), "number"],
-        [t("Memory"), (row) => usage(row, "memory") ?? bytes(row.memory_used), "number"],
+        [
+          t("Memory"),
+          (row) => usage(row, "memory") ?? t("{size} resident", { size: bytes(row.memory_used) }),
+          "number",
+        ],
         [t("Disk"), (row) => usage(row, "disk"), "number"],
         [t("Open files"), (row) => `${count(row.open_fds)} / ${count(row.max_fds)}`, "number"],
       ]}

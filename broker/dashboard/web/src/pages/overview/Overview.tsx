@@ -46,8 +46,7 @@ function FirstClient() {
 /** An empty broker starts it at once. One with sessions may be in production, so it asks first. */
 function StartDemo({ isEmpty }: { isEmpty: boolean }) {
   const demo = useGet("/demo", undefined, { every: SLOW }).data;
-  // After a restart the demo is still installed, but its sensors are gone.
-  if (!demo || (demo.installed && !isEmpty)) return null;
+  if (!demo || demo.installed) return null;
   const label = t("Start the demo");
   const start = () => api.POST("/demo");
   const about = t(
@@ -165,7 +164,7 @@ export function Overview() {
                     ? t("{n} for bridges", { n: count(now.queued_for_bridges) })
                     : t("{n} retained", { n: count(now.retained_msg_count) }),
                 ],
-                [t("Broker CPU"), `${now.cpu_use}%`, bytes(now.memory_used)],
+                [t("Broker CPU"), `${now.cpu_use}%`, t("{size} resident", { size: bytes(now.memory_used) })],
               ]}
             />
             <Headroom />
