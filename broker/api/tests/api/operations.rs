@@ -27,6 +27,29 @@ fn system_topics(mut sent: &[u8]) -> BTreeMap<String, String> {
 }
 
 /// The JSON API, Prometheus and `$SYS` report the same value for every counter and gauge.
+/// The name from which a metric of the API gets its `mqtt_*` name.
+fn engine_name(name: &str) -> &str {
+    match name {
+        "channels.count" | "connections.count" => "sessions.count",
+        "channels.max" | "connections.max" => "sessions.max",
+        "client.auth.anonymous" => "authentication.success.anonymous",
+        "client.connect" | "packets.connect" => "packets.connect.received",
+        "client.subscribe" => "packets.subscribe.received",
+        "client.unsubscribe" => "packets.unsubscribe.received",
+        "messages.shards.forward" => "messages.forward",
+        "route_cache.count" => "routes.count",
+        "routes.count" => "topics.count",
+        "sockets.accepted" => "client.connect",
+        "sockets.count" => "connections.count",
+        "sockets.max" => "connections.max",
+        "suboptions.count" => "subscriptions.count",
+        "suboptions.max" => "subscriptions.max",
+        "subscriptions.added" => "client.subscribe",
+        "subscriptions.removed" => "client.unsubscribe",
+        _ => name,
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn metrics_agree_in_all_formats() {
     let mut shards = Shards::new(2);
@@ -51,9 +74,9 @@ async fn metrics_agree_in_all_formats() {
             let topic = format!("$SYS/brokers/skein@here/{kind}/{}", name.replace('.', "/"));
             assert_eq!(topics.get(&topic), Some(&value.to_string()), "{topic}");
             let prometheus = if kind == "metrics" {
-                counter_name(name)
+                counter_name(engine_name(name))
             } else {
-                gauge_name(name)
+                gauge_name(engine_name(name))
             };
             let line = format!("\n{prometheus} {value}\n");
             assert!(page.contains(&line), "{line}");

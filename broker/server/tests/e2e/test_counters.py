@@ -434,6 +434,20 @@ def test_bytes_are_those_of_packets(start):
     assert risen(broker, before)["bytes_sent"] == received
 
 
+# The counters of the API and `$SYS` that have another name in `mqtt_*`.
+PROMETHEUS_NAMES = {
+    "client.auth.anonymous": "authentication_success_anonymous",
+    "client.connect": "packets_connect_received",
+    "client.subscribe": "packets_subscribe_received",
+    "client.unsubscribe": "packets_unsubscribe_received",
+    "messages.shards.forward": "messages_forward",
+    "packets.connect": "packets_connect_received",
+    "sockets.accepted": "client_connect",
+    "subscriptions.added": "client_subscribe",
+    "subscriptions.removed": "client_unsubscribe",
+}
+
+
 def test_everybody_is_told_the_same(start):
     """Shards added up, the API, Prometheus, and `$SYS`."""
     broker = start(QUIET | {"sys_topics.sys_msg_interval": "1s"})
@@ -460,10 +474,11 @@ def test_everybody_is_told_the_same(start):
         message = watcher.message()
         told[message.topic.split("/metrics/")[1].replace("/", ".")] = int(message.payload)
     after = counters(broker)
-    assert {name.replace(".", "_") for name in before} == after.keys()
+    plain = {name: PROMETHEUS_NAMES.get(name, name.replace(".", "_")) for name in before}
+    assert set(plain.values()) == after.keys()
     same = 0
     for name, value in told.items():
         # Being told moves some of them.
-        assert before[name] <= value <= after[name.replace(".", "_")], name
-        same += before[name] == after[name.replace(".", "_")]
+        assert before[name] <= value <= after[plain[name]], name
+        same += before[name] == after[plain[name]]
     assert same > 80
