@@ -143,7 +143,7 @@ fn a_schema_has_defaults_choices_and_formats() {
     assert_eq!(keys["password"]["format"], "password");
     assert_eq!(keys["keepalive"]["format"], "duration");
     assert_eq!(keys["proto_ver"]["enum"], json!(["v3", "v4", "v5"]));
-    assert_eq!(keys["proto_ver"]["default"], "v4");
+    assert!(keys["proto_ver"]["default"].is_null());
     assert_eq!(
         keys["ssl"]["properties"]["verify"]["default"],
         "verify_peer"
