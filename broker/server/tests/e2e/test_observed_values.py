@@ -2,6 +2,7 @@
 
 import base64
 import json
+from datetime import datetime, timedelta
 
 import pytest
 
@@ -37,6 +38,13 @@ def test_a_trace_marks_a_cut_or_binary_payload(broker):
 
     until(lambda: len(published()) == 3, "all are traced")
     assert published() == [("abcd", None, None), ("abc", None, 5), ("\ufffd\0", "/wA=", None)]
+
+
+def test_a_session_is_created_when_its_client_connects(broker):
+    broker.client("c")
+    client = ok(broker, "GET", "/clients/c")
+    created, connected = (datetime.fromisoformat(client[name]) for name in ["created_at", "connected_at"])
+    assert abs(created - connected) < timedelta(minutes=1)
 
 
 def test_a_rule_is_tested_on_a_binary_payload(broker):

@@ -2,7 +2,7 @@
 
 use wire_message::{Instant, Seed};
 
-/// Bits for a time in milliseconds, which last for 34 years.
+/// The low bits of a time in milliseconds. They repeat after 34 years, so the present supplies the others.
 const TIME_BITS: u32 = 40;
 const TIME_MAX: u64 = (1 << TIME_BITS) - 1;
 
@@ -37,14 +37,15 @@ pub(crate) struct Origin(u64);
 
 impl Origin {
     pub(crate) fn new(created_at: Instant, owner: Option<Owner>) -> Self {
-        let mut origin = Self(created_at.as_millis().min(TIME_MAX));
+        let mut origin = Self(created_at.as_millis() & TIME_MAX);
         origin.set_owner(owner);
         origin
     }
 
     /// When the session began, or was loaded after a restart or a leader change.
-    pub(crate) const fn created_at(self) -> Instant {
-        Instant::from_millis(self.0 & TIME_MAX)
+    pub(crate) const fn created_at(self, now: Instant) -> Instant {
+        let latest = now.as_millis() + TIME_MAX / 2;
+        Instant::from_millis(latest.saturating_sub(latest.wrapping_sub(self.0) & TIME_MAX))
     }
 
     pub(crate) fn owner(self) -> Option<Owner> {
@@ -67,12 +68,16 @@ mod tests {
 
     #[test]
     fn the_owner_and_the_time_do_not_overlap() {
-        let created_at = Instant::from_millis(TIME_MAX);
+        let created_at = Instant::from_millis(2 * TIME_MAX + 1);
+        let now = created_at + core::time::Duration::from_secs(60);
         let mut origin = Origin::new(created_at, None);
         let owner = |name, is_account| Some(Owner { name, is_account });
         for owner in [owner((1 << NAME_BITS) - 1, true), owner(1, false), None] {
             origin.set_owner(owner);
-            assert_eq!((origin.owner(), origin.created_at()), (owner, created_at));
+            assert_eq!(
+                (origin.owner(), origin.created_at(now)),
+                (owner, created_at)
+            );
         }
     }
 }

@@ -75,7 +75,11 @@ impl QueryHandler<'_> {
         if filter.queued_min > 0 && queued(session) < filter.queued_min {
             return false;
         }
-        let created = || self.info.clock.at(session.origin.created_at());
+        let created = || {
+            self.info
+                .clock
+                .at(session.origin.created_at(self.clients.now))
+        };
         let (since, until) = filter.created;
         if since.is_some_and(|it| created() < it) || until.is_some_and(|it| it < created()) {
             return false;
@@ -141,7 +145,7 @@ impl QueryHandler<'_> {
             mountpoint: session.mount().into(),
             connection: connection.ok_or_else(|| clock.at(session.detached_at)),
             last_address: self.clients.diagnostics.last_addresses().of(key),
-            created_at: clock.at(session.origin.created_at()),
+            created_at: clock.at(session.origin.created_at(self.clients.now)),
             expiry_s: self.clients.expiry_of(session).interval_s(),
             is_stored: session.is_stored(),
             is_imported: session.is_imported(),
