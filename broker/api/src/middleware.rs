@@ -322,7 +322,8 @@ async fn run_change(
     let path = request.extensions().get::<MatchedPath>().cloned();
     let path = path.as_ref().map_or("", MatchedPath::as_str);
     let method = request.method().clone();
-    let is_dry_run = matches!(request.uri().query(), Some(it) if it.contains("dry_run=true"));
+    let query = request.uri().query().unwrap_or_default();
+    let is_dry_run = query.split('&').any(|it| it == "dry_run=true");
     let response = run_authorized(caller, declared, request, next).await;
     let (key, status) = (&caller.name, response.status());
     if status.is_success() && declared.changes_database && !is_dry_run {

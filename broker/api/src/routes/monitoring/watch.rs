@@ -46,7 +46,7 @@ pub(crate) struct WatchQuery {
     /// Include the beginning of each payload
     #[serde(default)]
     payload: bool,
-    /// The number of payload bytes to include
+    /// The number of payload bytes to include. Only administrators get more than the default
     #[param(default = 256)]
     payload_limit: Option<usize>,
     /// Seconds after which the stream ends
@@ -81,7 +81,10 @@ pub(crate) async fn watch(
     } else {
         PayloadEncoding::Hidden
     };
-    let payload = (encoding, query.payload_limit.unwrap_or(PAYLOAD_BYTES));
+    let is_allowed =
+        |it: &usize| *it <= PAYLOAD_BYTES || context.caller.role == Role::Administrator;
+    let bytes_max = query.payload_limit.filter(is_allowed);
+    let payload = (encoding, bytes_max.unwrap_or(PAYLOAD_BYTES));
     Ok(respond(stream_lines(events, slot, end, payload)))
 }
 
