@@ -16,7 +16,7 @@ rule for that message.
 ## Values
 
 - Strings hold text or binary data. A character is a Unicode code point.
-- Integers have 128 bits, and overflow is an error. `/` always gives a float.
+- Integers have 128 bits, and overflow is an error. Floats are doubles, with about 16 digits. `/` always gives a float.
 - A missing column, key or index is *undefined*. It is left out of a JSON object, is `null` in a
   JSON array, and is `undefined` in text. Comparing it with a defined value is false, even by `!=`.
 - A string that is compared with a number must be numeric, and one that is compared with a boolean
