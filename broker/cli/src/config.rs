@@ -36,8 +36,12 @@ pub fn config(
             broker,
         } => config_apply(broker, file, (*prune, *dry_run, *yes), environment, out).map(drop),
         ConfigCommand::Check { file } => return config_check(file, environment, start_check, out),
-        ConfigCommand::Diff { file, broker } => {
-            return diff(broker, file.as_deref(), environment, out, errors);
+        ConfigCommand::Diff {
+            file,
+            prune,
+            broker,
+        } => {
+            return diff(broker, file.as_deref(), *prune, environment, out, errors);
         }
         ConfigCommand::Example => {
             let written = out.write_all(broker_config::EXAMPLE.as_bytes());
@@ -90,12 +94,13 @@ pub fn config(
 fn diff(
     broker: &BrokerArguments,
     file: Option<&Path>,
+    prunes: bool,
     environment: impl IntoIterator<Item = (String, String)>,
     out: &mut dyn Write,
     errors: &mut dyn Write,
 ) -> io::Result<Outcome> {
     let count = match file {
-        Some(file) => config_apply(broker, file, (true, true, false), environment, out),
+        Some(file) => config_apply(broker, file, (prunes, true, false), environment, out),
         None => config_diff(broker, environment, out, errors),
     };
     match count {

@@ -34,8 +34,11 @@ pub enum ConfigCommand {
     /// Compare a running broker's values with FILE, or else with its own configuration file; exit code 1 if they differ, or if a run-time
     /// change overrides the file
     Diff {
-        /// Show what `config apply FILE --prune` would change; without it, what a reload or restart would
+        /// Show what `config apply FILE` would change; without it, what a reload or restart would
         file: Option<PathBuf>,
+        /// Show what `config apply FILE --prune` would change, to detect drift
+        #[arg(long, requires = "file")]
+        prune: bool,
         /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,

@@ -38,14 +38,14 @@ def test_in_a_cluster_a_file_repairs_the_node_that_differs(start, tmp_path, idle
     [(node, message)] = differing(nodes[0])
     assert (node, message.split(": ")[1]) == ("n2", "`authentication`, `authorization`")
     assert message.startswith("Node n2 differs from n0, n1")
-    assert "+ authentication[0].backend" in config(nodes[0], "diff", ACCESS, "--node", "n2", code=1)
+    assert "+ authentication[0].backend" in config(nodes[0], "diff", ACCESS, "--prune", "--node", "n2", code=1)
 
     text = ACCESS + RULE + "mqtt.max_inflight = 7"
     assert "+ mqtt.max_inflight = 7" in config(nodes[0], "diff", text, code=1)
     config(nodes[0], "apply", text)
     assert "nothing to change" in config(nodes[1], "apply", text)
     for node in nodes:
-        config(node, "diff", text)
+        config(node, "diff", text, "--prune")
     assert versions(nodes[2]) == 1
     until(lambda: not differing(nodes[0]), "the alarm is cleared", 60, pause=0.5)
 
@@ -76,7 +76,8 @@ def test_pruning_removes_what_the_file_lacks_but_no_account(start):
     ok(broker, "POST", "/users", {"username": "admin", "password": "correct horse"})
     config(broker, "apply", ACCESS + RULE)
     assert "unless you prune them: rule_engine.rules.r" in config(broker, "apply", ACCESS)
-    assert "- rule_engine.rules.r" in config(broker, "diff", ACCESS, code=1)
+    assert "- rule_engine.rules.r" not in config(broker, "diff", ACCESS)
+    assert "- rule_engine.rules.r" in config(broker, "diff", ACCESS, "--prune", code=1)
     assert len(ok(broker, "GET", "/rules")["data"]) == 1
     config(broker, "apply", ACCESS, "--prune")
     assert ok(broker, "GET", "/rules")["data"] == []
