@@ -101,6 +101,8 @@ def test_an_mqtt_3_device_answers_by_a_field_and_a_clean_start_drops_a_command(b
         device.acknowledge(command)
     broker.client("relay").publish("replies", '{"id": 2}', 1)
     assert becomes(broker, second, "answered")["reply"]["payload"] == '{"id": 2}'
+    assert "replies" not in [it["topic"] for it in ok(broker, "GET", f"/clients/skein-request-{second}/subscriptions")]
+    assert becomes(broker, second, "answered")["reply"]["payload"] == '{"id": 2}'
     becomes(broker, first, "delivered")
     device.close()
     until(lambda: not ok(broker, "GET", "/clients/d")["connected"], "the device is offline")
@@ -173,14 +175,20 @@ def test_a_tenant_follows_and_withdraws_only_its_own_commands(broker):
     assert ask("globex", "GET", f"{QUEUE}/{first}") == {"state": "absent"}
     assert ask("globex", "POST", "/request", request | {"clientid": "tenant:acme:d"}) == 404
     assert ask("acme", "DELETE", f"/request/{first}") is None
-    ok(broker, "PUT", "/tenants/acme", {"limits": {"max_sessions": 3}})
+    assert ok(broker, "GET", f"/request/{first}?tenant=acme")["state"] == "withdrawn"
+    # The device leaves four sessions free, so there is room for two commands.
+    ok(broker, "PUT", "/tenants/acme", {"limits": {"max_sessions": 5}})
+    third = ask("acme", "POST", "/request", request)["id"]
+    assert ask("acme", "GET", f"/request/{first}") == 404
     assert ask("acme", "POST", "/request", request) == 429
+    (new,) = ask("acme", "POST", "/devices", {"ids": ["new"]})["data"]
+    broker.client("new", user=new["username"], password=new["password"].encode())
+    assert ask("acme", "DELETE", f"/request/{third}") is None
     device = broker.client("d", **PERSISTENT, **logins["acme"])
     device.publish(device.message().get("response_topic"), "opened", 1)
     command = ask("acme", "GET", f"/request/{second}")
     assert (command["clientid"], command["topic"], command["reply"]["payload"]) == ("d", TOPIC, "opened")
     assert command["reply"]["topic"].startswith(f"{TOPIC}/reply/")
-    assert ok(broker, "GET", f"/request/{first}?tenant=acme")["state"] == "withdrawn"
 
 
 def test_in_a_cluster_commands_outlive_the_node_of_their_device(start, tmp_path, idle):

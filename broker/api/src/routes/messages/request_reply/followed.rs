@@ -13,7 +13,9 @@ use broker_config::value::Interval;
 use broker_control::{BrokerHandle, FeatureLevel};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use shard_engine::{PublishRequest, Receipt, SubscriptionFilter, TenantLevel};
+use shard_engine::{
+    AdminQuery, ClientFilter, PublishRequest, Receipt, SubscriptionFilter, TenantLevel,
+};
 use store_model::UnixMillis;
 use utoipa::ToSchema;
 use wire_message::{Message, PublisherId, Qos, Serial, TopicName};
@@ -22,9 +24,13 @@ use wire_mqtt::{Publish, PublishProperties};
 use super::{ReplyMatcher, RequestMessage, check_scope, expiry_s, parse_topic};
 use crate::auth::Namespace;
 use crate::cluster::{ask_others, ask_owner, encoded};
-use crate::request::{Body, ErrorCode, PageSpec, PathParams, Problem, Subjects, time};
+use crate::request::{
+    Body, ErrorCode, PageSpec, PathParams, Problem, Subjects, apply_on_owner, gather, time,
+};
+use crate::routes::clients::clients;
 use crate::routes::clients::import::{ImportLocks, import_session};
 use crate::routes::clients::queue::{self, QueueState};
+use crate::routes::clients::subscribe::unsubscribe;
 use crate::routes::clients::subscriptions::{self, parse_qos};
 use crate::routes::context::Context;
 use crate::routes::local_client::device_mount;
@@ -95,6 +101,11 @@ impl FollowedCommand {
             reply: None,
         }
     }
+
+    /// Whether it needs no reply any more.
+    const fn is_finished(&self) -> bool {
+        matches!(self.state, CommandState::Answered | CommandState::Withdrawn)
+    }
 }
 
 /// Creates a command's session, and then publishes the command.
@@ -138,7 +149,7 @@ pub(super) async fn send(
         ],
         "messages": [{"topic": receipts, "payload": json!(description).to_string(), "qos": 1}],
     });
-    check_session_limit(broker, namespace)?;
+    make_room(broker, namespace).await?;
     namespace.charge(broker, 1, size(&command)).await?;
     create_session(context, session_of(namespace, serial), &session).await?;
     let published = publish_charged(broker, namespace, vec![command]).await;
@@ -170,19 +181,60 @@ fn check(broker: &BrokerHandle, request: &RequestMessage) -> Result<(u32, Qos), 
     Err(Problem::bad_request(message))
 }
 
-/// Refuses a command while its tenant has no room for another session on this node. The shards exempt imported sessions.
-fn check_session_limit(broker: &BrokerHandle, namespace: &Namespace) -> Result<(), Problem> {
+/// A tenant's `max_sessions`, if it is finite, and the number of its sessions on this node.
+fn session_quota(broker: &BrokerHandle, namespace: &Namespace) -> Option<(u64, u64)> {
     if let Some((name, store)) = namespace.tenant().zip(broker.tenants())
         && let Some(tenant) = store.table().find(name)
         && let Ok(limits) = store.limits(&store.record(name).unwrap_or_default())
         && let Some(limit) = limits.max_sessions.finite()
-        && tenant.levels()[TenantLevel::Sessions as usize] >= u64::from(limit)
     {
-        let message =
-            "the tenant's `max_sessions` is reached, and each followed command has a session";
-        return Err(Problem::new(ErrorCode::TooManyRequests, message));
+        let sessions = tenant.levels()[TenantLevel::Sessions as usize];
+        return Some((u64::from(limit), sessions));
     }
-    Ok(())
+    None
+}
+
+/// Admits a command if commands then have at most half of the sessions that the tenant's devices leave free on this node.
+///
+/// Ends the sessions of finished commands as needed. The shards exempt imported sessions from the limit.
+async fn make_room(broker: &BrokerHandle, namespace: &Namespace) -> Result<(), Problem> {
+    let Some((limit, sessions)) = session_quota(broker, namespace) else {
+        return Ok(());
+    };
+    let prefix = namespace.client_id(SESSION_PREFIX);
+    let filter = ClientFilter {
+        client_part: Some(prefix.as_str().into()),
+        ..ClientFilter::default()
+    };
+    let paging = PageSpec::everything();
+    let (views, _) = gather(broker, paging, filter, AdminQuery::Clients, clients).await?;
+    let mut serials = Vec::new();
+    for view in views {
+        let id = view.client.as_str().strip_prefix(prefix.as_str());
+        serials.extend(id.and_then(|it| u64::from_str_radix(it, 16).ok()));
+    }
+    // Each command counts twice, also the new one: for its session, and for one that stays free.
+    let mut needed = sessions + serials.len() as u64 + 2;
+    for serial in serials {
+        if needed <= limit {
+            break;
+        }
+        let serial = Serial::new(serial);
+        let Ok((command, is_expired)) = read_session(broker, namespace, serial).await else {
+            continue;
+        };
+        let client = session_of(namespace, serial);
+        if (is_expired || command.is_finished())
+            && apply_on_owner(broker, || AdminQuery::End(client.as_str().into())).await?
+        {
+            needed = needed.saturating_sub(2);
+        }
+    }
+    if needed <= limit {
+        return Ok(());
+    }
+    let message = "followed commands may use only half of the tenant's `max_sessions` that its devices leave free";
+    Err(Problem::new(ErrorCode::TooManyRequests, message))
 }
 
 /// The persistent session that gets the command: the named one, or else the only one, preferring those without a wildcard.
@@ -310,7 +362,19 @@ async fn read_session(
         Err(problem) if problem.status != StatusCode::NOT_FOUND => return Err(problem),
         Ok(()) | Err(_) => found.ok_or_else(no_command)?,
     };
+    if command.is_finished() && description.reply.field.is_some() {
+        let topic = namespace.topic(&description.reply.topic);
+        stop_collecting(broker, session_of(namespace, serial), topic).await;
+    }
     Ok((command, description.expire_at <= time::now().0))
+}
+
+/// Unsubscribes a finished command's session from a response topic that other commands may share.
+async fn stop_collecting(broker: &BrokerHandle, client: String, topic: String) {
+    if let Ok(request) = serde_json::from_value(json!({"topic": topic})) {
+        // After a failure, the next read of the session tries again.
+        let _outcome = unsubscribe(broker.clone(), PathParams(client), Body(request)).await;
+    }
 }
 
 /// The broker's ID of a command's device, and the path of the command in its queue.
@@ -393,6 +457,8 @@ pub(crate) async fn withdraw_command(
         let local = local.map(|()| Value::Null);
         let answer = ask_owner(broker, local, &Method::DELETE, &path, &Value::Null).await?;
         if answer.is_some() {
+            // Reading a withdrawn command ends its subscription to a shared response topic.
+            let _outcome = follow(broker, &namespace, &id).await;
             return Ok(StatusCode::NO_CONTENT);
         }
         command = follow(broker, &namespace, &id).await?;
