@@ -1,0 +1,1 @@
+import "../../assets/index-DmZS-Z4H.js";

@@ -1,1 +1,0 @@
-import "../../assets/index-Cx0rl6J2.js";
