@@ -166,11 +166,21 @@ def test_emqx_names_have_emqx_meanings(broker):
         client.subscribe("a", "b/#", "+/c", "$share/g/d")
         client.disconnect()
     broker.client("online")
-    gauges = {"connections.count": 5, "live_connections.count": 1, "subscribers.count": 12, "topics.count": 4, "routes.count": 4}
+    gauges = {
+        "connections.count": 5,
+        "live_connections.count": 1,
+        "subscribers.count": 12,
+        "topics.count": 4,
+        "routes.count": 4,
+    }
     counters = {"client.connect": 5, "client.subscribe": 4}
     with socket.create_connection((HOST, broker.port)):
         until(lambda: api(broker, "GET", "/stats")[1][0]["sockets.count"] == 2, "the silent socket is counted")
-        [stats], [metrics], prometheus = api(broker, "GET", "/stats")[1], api(broker, "GET", "/metrics")[1], broker.metrics()
+        [stats], [metrics], prometheus = (
+            api(broker, "GET", "/stats")[1],
+            api(broker, "GET", "/metrics")[1],
+            broker.metrics(),
+        )
     for name, value in (gauges | counters).items():
         assert (stats | metrics)[name] == prometheus["emqx_" + name.replace(".", "_")] == value, name
 

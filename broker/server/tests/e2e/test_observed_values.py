@@ -34,7 +34,9 @@ def test_a_trace_marks_a_cut_or_binary_payload(broker):
         client.publish("t", payload, qos=1)
 
     def published():
-        return [(it["payload"], it.get("payload_base64"), it.get("payload_size")) for it in packets() if "payload" in it]
+        return [
+            (it["payload"], it.get("payload_base64"), it.get("payload_size")) for it in packets() if "payload" in it
+        ]
 
     until(lambda: len(published()) == 3, "all are traced")
     assert published() == [("abcd", None, None), ("abc", None, 5), ("\ufffd\0", "/wA=", None)]

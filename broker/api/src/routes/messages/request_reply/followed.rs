@@ -196,7 +196,7 @@ fn session_quota(broker: &BrokerHandle, namespace: &Namespace) -> Option<(u64, u
 
 /// Admits a command if commands then have at most half of the sessions that the tenant's devices leave free on this node.
 ///
-/// Ends the sessions of finished commands as needed. The shards exempt imported sessions from the limit.
+/// Ends the sessions of withdrawn and expired commands as needed. The shards exempt imported sessions from the limit.
 async fn make_room(broker: &BrokerHandle, namespace: &Namespace) -> Result<(), Problem> {
     let Some((limit, sessions)) = session_quota(broker, namespace) else {
         return Ok(());
@@ -224,7 +224,7 @@ async fn make_room(broker: &BrokerHandle, namespace: &Namespace) -> Result<(), P
             continue;
         };
         let client = session_of(namespace, serial);
-        if (is_expired || command.is_finished())
+        if (is_expired || matches!(command.state, CommandState::Withdrawn))
             && apply_on_owner(broker, || AdminQuery::End(client.as_str().into())).await?
         {
             needed = needed.saturating_sub(2);
