@@ -1,0 +1,1 @@
+import "../../assets/index-DfE8_zjN.js";

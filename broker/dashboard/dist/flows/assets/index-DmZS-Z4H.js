@@ -1,1 +1,0 @@
-import "../../assets/index-DmZS-Z4H.js";
