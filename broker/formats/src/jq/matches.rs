@@ -41,7 +41,7 @@ pub(super) fn matches(text: &str, pattern: &str, flags: &str) -> Option<Val> {
             }
             compiled.insert(key.clone(), compile(pattern, &key.1)?);
         }
-        Some(find(&compiled[&key], text, flags))
+        Some(find(&compiled[&key], text, &key.1))
     })
 }
 
@@ -63,6 +63,10 @@ fn find(regex: &Regex, text: &str, flags: &str) -> Val {
     let (mut found, mut start, mut offset) = (Vec::new(), 0, 0);
     while let Some(groups) = regex.captures_at(text, start) {
         let whole = groups.get(0).expect("group 0 is the match");
+        // In jq, `^` does not match after the final line break.
+        if flags.contains('$') && whole.start() == text.len() && regex.as_str().starts_with('^') {
+            break;
+        }
         offset += text[start..whole.start()].chars().count();
         if !(whole.is_empty() && flags.contains('n')) {
             found.push(object(regex, &groups, whole, offset));
