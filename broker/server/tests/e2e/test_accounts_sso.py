@@ -111,6 +111,21 @@ def test_a_code_is_useless_in_another_browser(broker, provider):
     assert log_in(broker, provider, ADMINISTRATOR, verifier=ok(broker, "POST", "/sso/login")["verifier"]) == 401
 
 
+def test_a_login_in_progress_ends_with_the_settings_that_gave_its_role(broker, provider):
+    log_in(broker, provider, ADMINISTRATOR)
+    request = ok(broker, "POST", "/sso/login")
+    provider.claims["nonce"] = dict(parse_qsl(urlsplit(request["url"]).query))["nonce"]
+    provider.is_asked.clear()
+    provider.answers.clear()
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(call, broker, "POST", "/sso/callback", {"code": "c", "verifier": request["verifier"]})
+        assert provider.is_asked.wait(30)
+        ok(broker, "PUT", "/configs", {"dashboard.sso.administrator_roles": ["others"]})
+        provider.answers.set()
+        status, answer = waiting.result()
+    assert (status, "the settings have changed" in answer["message"]) == (503, True), answer
+
+
 def test_local_accounts_stay_apart(broker, provider):
     ok(broker, "POST", "/users", LOCAL_USER)
     log_in(broker, provider, ADMINISTRATOR)

@@ -118,7 +118,9 @@ async fn update_user(
         }
         return Ok(None);
     };
-    if known == Some(&identity) && former.is_some_and(|it| it.role == role) {
+    // A user has no secret if the settings have changed since this login began.
+    let is_unchanged = |user: &User| user.role == role && !user.token_secret.is_empty();
+    if known == Some(&identity) && former.is_some_and(is_unchanged) {
         return Ok(former.cloned());
     }
     if former.is_none()
