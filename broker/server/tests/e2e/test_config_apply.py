@@ -86,6 +86,15 @@ def test_pruning_removes_what_the_file_lacks_but_no_account(start):
     assert (ok(broker, "GET", "/authentication"), len(ok(broker, "GET", "/users"))) == ([], 1)
 
 
+def test_pruning_keeps_the_file_of_api_keys(start):
+    broker = start()
+    keys = broker.folder / "keys"
+    keys.touch(0o600)
+    ok(broker, "PUT", "/configs", {"api.key_file": str(keys)})
+    assert "not applied: api.key_file" in config(broker, "apply", "", "--prune")
+    assert versions(broker) == 1
+
+
 def test_an_export_has_no_difference_until_a_secret_changes(start):
     secret = "hush" * 8
     broker = start({"authentication": [{"mechanism": "jwt", "secret": secret}]}, text=RULE)

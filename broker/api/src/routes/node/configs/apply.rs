@@ -17,6 +17,9 @@ use crate::cluster;
 use crate::request::{AuditNames, Audited, Body, ErrorCode, Problem, run_blocking};
 use crate::routes::context::Context;
 
+/// The setting that names a file of API keys.
+const KEY_FILE: &str = "api.key_file";
+
 /// A configuration file to apply
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -80,7 +83,12 @@ pub(crate) async fn apply_config(
         let parsed = FileSnapshot::parse(&file.config);
         let parsed = parsed.map_err(|error| Problem::bad_request(error.to_string()))?;
         let stored = changes_of(state.values.clone(), Scope::Node);
-        let plan = ApplyPlan::new(&parsed, &stored, &before.effective, file.prune);
+        let mut plan = ApplyPlan::new(&parsed, &stored, &before.effective, file.prune);
+        // Pruning it would revoke its keys, perhaps the caller's own.
+        if matches!(plan.values.get(KEY_FILE), Some(None)) {
+            plan.values.remove(KEY_FILE);
+            plan.skipped.push(KEY_FILE.to_owned());
+        }
         Ok((plan, before))
     })
     .await?;
