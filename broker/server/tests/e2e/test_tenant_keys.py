@@ -178,6 +178,7 @@ def test_every_operation_keeps_two_tenants_apart_on_three_nodes(start, tmp_path,
     assert {status for status, _ in reads} == {200}
     assert "tenants/" not in repr(alone[0])
     command = f"skein-request-{own['id']}"
+    assert ok(nodes[0], "GET", f"/clients/{command}/mqueue_messages", key=acme)["data"] == []
     assert sorted(row["clientid"] for page in paged[0] for row in page["data"]) == ["a", "b", "same", command]
     assert (lists[0]["meta"]["count"], lists[4]["count"]) == (4, 3)
 

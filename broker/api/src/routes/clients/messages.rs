@@ -194,6 +194,8 @@ async fn read(
     let from = paging.from.encrypted(namespace, [4, 3, 2, 1]);
     let (_, mut rows, next) = read_page(broker, client, from, limit, are_sent).await?;
     rows.retain(|view| are_sent || !is_expired(view));
+    // The receipts in a command's session also name subscribers outside of the tenant.
+    rows.retain(|view| view.message.is_none() || namespace.own_topic(&view.topic).is_some());
     let has_payload = query.payload.as_deref() == Some("base64");
     let row = |view| ClientMessage::new(view, namespace, has_payload);
     Ok(Json(ClientMessages {

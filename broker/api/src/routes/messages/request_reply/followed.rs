@@ -139,8 +139,11 @@ pub(super) async fn send(
     };
     let (id, receipts) = (id_of(serial), Receipt::topic(serial));
     subjects.record(&id);
+    // The tenant can read this session, and must not learn an operator's name.
+    let is_own = namespace.tenant() == context.caller.tenant.as_deref();
+    let sender: &str = if is_own { &context.caller.name } else { "" };
     let session = json!({
-        "username": format!("api:{}", context.caller.name),
+        "username": format!("api:{sender}"),
         "expiry_interval": expiry + RETENTION_S,
         "disconnected_at": time::text(UnixMillis(now)),
         "subscriptions": [
