@@ -243,6 +243,10 @@ pub(crate) async fn schedule_restore(
     context: Context,
     Body(request): Body<RestoreRequest>,
 ) -> Result<(StatusCode, Json<ImportReport>), Problem> {
+    if request.include_access == Some(true) && !context.caller.scopes.is_unrestricted() {
+        let message = "a key with scopes may not change users or API keys";
+        return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
+    }
     let restore = PendingRestore {
         filename: request.filename,
         replace: request.replace.unwrap_or_default(),
