@@ -61,21 +61,33 @@ impl Owners {
 
     /// May block on disk I/O.
     fn owns(&self, topic: &str) -> io::Result<bool> {
-        if self.is_isolated {
-            let mounted = topic.strip_prefix("tenants/");
-            let Some((tenant, own)) = mounted.and_then(|it| it.split_once('/')) else {
-                return Ok(false);
-            };
-            let is_removed = |level: &str| {
-                ClientId::of_tenant(tenant, level).is_some_and(|id| self.ids.contains(id.as_str()))
-            };
-            return Ok(self.tenant.as_deref() == Some(tenant) || own.split('/').any(is_removed));
+        if !self.is_isolated {
+            return self.is_first_device_removed(topic.split('/'));
         }
-        let Some(position) = topic.split('/').position(|it| self.ids.contains(it)) else {
+        let mounted = topic.strip_prefix("tenants/");
+        let Some((tenant, own)) = mounted.and_then(|it| it.split_once('/')) else {
             return Ok(false);
         };
-        for level in topic.split('/').take(position) {
-            let user = self.users.find(level)?;
+        if self.tenant.as_deref() == Some(tenant) {
+            return Ok(true);
+        }
+        let ids: Vec<_> = own
+            .split('/')
+            .filter_map(|level| ClientId::of_tenant(tenant, level))
+            .collect();
+        self.is_first_device_removed(ids.iter().map(ClientId::as_str))
+    }
+
+    /// Whether one of `names` is removed, and none before it is an enrolled device. May block on disk I/O.
+    fn is_first_device_removed<'a>(
+        &self,
+        names: impl Iterator<Item = &'a str> + Clone,
+    ) -> io::Result<bool> {
+        let Some(position) = names.clone().position(|it| self.ids.contains(it)) else {
+            return Ok(false);
+        };
+        for name in names.take(position) {
+            let user = self.users.find(name)?;
             if user.is_some_and(|it| it.password.is_for_device()) {
                 return Ok(false);
             }
