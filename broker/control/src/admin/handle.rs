@@ -398,6 +398,23 @@ impl BrokerHandle {
         removed.await.map(|removed| removed.is_some())
     }
 
+    /// Lifts the revocations of devices atomically. Any other ban of their names stays.
+    ///
+    /// # Errors
+    ///
+    /// [`BanError::Io`].
+    pub async fn lift_revocations(
+        &self,
+        bans: Vec<(BannedBy, Box<str>)>,
+        now: UnixMillis,
+    ) -> Result<(), BanError> {
+        let lifted = self.change(move |dynamic| {
+            let lifted = dynamic.bans.lift_revocations(&bans, now);
+            lifted.map(|lifted| lifted.then_some(()))
+        });
+        lifted.await.map(|_| ())
+    }
+
     /// The built-in ACL rules, also if no source uses them.
     #[must_use]
     pub fn rules(&self) -> Arc<RuleStore> {

@@ -160,6 +160,8 @@ def test_a_revoked_device_is_refused_with_its_secret_and_its_certificate(start, 
     run(broker, "bans", "import", "bans.csv")
     reaches(broker, name, "revoked")
     [new] = enrol(broker, name, replace=True)
+    assert connack(broker, new) == BANNED
+    run(broker, "bans", "delete", "client", name)
     assert (connack(broker, old), connack(broker, new)) == (BAD_USER_NAME_OR_PASSWORD, 0)
     run(broker, "devices", "revoke", name)
     assert api(broker, "DELETE", "/banned")[0] == 200

@@ -229,6 +229,33 @@ def test_a_device_is_bound_to_its_tenant_and_its_id(start):
     assert connack(broker, "x-globex", {"username": "u-globex", "password": user["password"]}) == 0
 
 
+def test_a_removal_spares_the_operators_bans_and_the_delayed_messages_of_siblings(start):
+    broker = start(ISOLATED)
+    acme = key_of([broker], "acme")
+    ok(broker, "POST", "/devices", {"ids": ["1", "2"]}, acme)
+    ok(broker, "POST", "/banned", {"as": "clientid", "who": "tenant:acme:1", "reason": "abuse"})
+    topics = ["tenants/acme/devices/1/relay/2", "tenants/acme/devices/2/relay/1"]
+    for topic in topics:
+        ok(broker, "POST", "/publish", {"topic": f"$delayed/600/{topic}", "payload": "x", "qos": 1})
+
+    def delayed():
+        return sorted(it["topic"] for it in ok(broker, "GET", "/mqtt/delayed/messages")["data"])
+
+    until(lambda: delayed() == topics, "the messages are stored")
+    ok(broker, "POST", "/devices/remove/bulk", {"ids": ["1"]}, acme)
+    assert delayed() == topics[1:]
+    ok(broker, "POST", "/devices", {"ids": ["1"], "replace": True}, acme)
+    assert [(it["who"], it["reason"]) for it in ok(broker, "GET", "/banned")["data"]] == [("tenant:acme:1", "abuse")]
+
+
+def test_a_key_with_scopes_restores_no_accounts(broker):
+    made = ok(broker, "POST", "/api_key", {"name": "k", "role": "administrator", "scopes": ["system"]})
+    key, archive = f"k:{made['api_secret']}", ok(broker, "POST", "/data/export")["filename"]
+    request = {"filename": archive, "dry_run": True}
+    assert call(broker, "POST", "/data/import", request | {"include_access": True}, key)[0] == 403
+    assert call(broker, "POST", "/data/import", request, key)[0] == 202
+
+
 def test_a_key_from_a_file_and_its_token_are_confined_and_need_isolation(start, tmp_path, idle):
     made = idle.cli("keys", "make", "k", "--tenant", "acme")
     assert made.stdout.endswith(":administrator@acme\n")

@@ -43,6 +43,11 @@ const PURGE_BATCH: usize = 256;
 /// ones are refused, unless replicated from another node.
 const PATTERNS_MAX: usize = 100;
 
+/// Begins the reason of a revocation that covers another ban of the same value. `UNTIL: REASON` of that ban follows, where
+/// `UNTIL` is [`PERMANENT`] or in Unix milliseconds.
+const COVERING: &str = "device revoked, and banned until ";
+const PERMANENT: &str = "infinity";
+
 /// An entry of the ban list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ban {
@@ -98,7 +103,35 @@ impl Ban {
     /// Whether this ban revokes a device.
     #[must_use]
     pub fn is_revocation(&self) -> bool {
-        self.until.is_none() && &*self.reason == Self::DEVICE_REVOKED
+        self.until.is_none()
+            && (&*self.reason == Self::DEVICE_REVOKED || self.reason.starts_with(COVERING))
+    }
+
+    /// The entry that results if this ban is added where `former` is in force. A revocation and another ban both stay.
+    fn over(&self, former: &Self) -> Self {
+        let (revocation, other) = match (self.is_revocation(), former.is_revocation()) {
+            (false, false) => return self.clone(),
+            (true, true) => return former.clone(),
+            (true, false) => (self, former),
+            (false, true) => (former, self),
+        };
+        let until = other.until;
+        let until = until.map_or_else(|| PERMANENT.to_owned(), |it| it.0.to_string());
+        Self {
+            author: other.author.clone(),
+            reason: format!("{COVERING}{until}: {}", other.reason).into(),
+            ..revocation.clone()
+        }
+    }
+
+    /// The ban that this revocation covers, if any.
+    fn covered(&self) -> Option<Self> {
+        let (until, reason) = self.reason.strip_prefix(COVERING)?.split_once(": ")?;
+        Some(Self {
+            until: until.parse().ok().map(UnixMillis),
+            reason: reason.into(),
+            ..self.clone()
+        })
     }
 
     fn to_json(&self) -> Value {
@@ -245,7 +278,8 @@ impl BanStore {
         )
     }
 
-    /// Adds bans atomically, replacing any with the same kind and value, except a revocation. Blocks on disk I/O.
+    /// Adds bans atomically, replacing any with the same kind and value, except that a revocation and another ban are
+    /// combined. Blocks on disk I/O.
     ///
     /// # Errors
     ///
@@ -255,10 +289,12 @@ impl BanStore {
         let fits = MemoryAllowance::admit(bans.len() * BAN_BYTES);
         fits.map_err(|error| BanError::Invalid(error.to_string()))?;
         let mut changes: Changes = bans.into_iter().map(|it| (it.id(), Some(it))).collect();
-        changes.retain(|(by, who), _| {
-            !self
-                .find(*by, who, now)
-                .is_some_and(|it| it.is_revocation())
+        changes.retain(|(by, who), ban| {
+            let Some(former) = self.find(*by, who, now) else {
+                return true;
+            };
+            *ban = ban.as_ref().map(|it| it.over(&former));
+            !former.is_revocation() || ban.as_ref() != Some(&former)
         });
         self.check_limits(&changes, now)?;
         self.purge(changes.len(), now)?;
@@ -283,6 +319,26 @@ impl BanStore {
             .iter()
             .filter_map(|(by, who)| read_locked(&self.list).find(*by, who));
         let changes: Changes = known.map(|ban| (ban.id(), None)).collect();
+        if changes.is_empty() {
+            return Ok(false);
+        }
+        self.write(changes).map(|()| true)
+    }
+
+    /// Lifts those of `bans` that are revocations, atomically, and returns whether there were any. The bans that they cover
+    /// stay. Blocks on disk I/O.
+    pub(crate) fn lift_revocations(
+        &self,
+        bans: &[(BannedBy, Box<str>)],
+        now: UnixMillis,
+    ) -> Result<bool, BanError> {
+        let _guard = locked(&self.write_lock);
+        let changes: Changes = bans
+            .iter()
+            .filter_map(|(by, who)| self.find(*by, who, now))
+            .filter(Ban::is_revocation)
+            .map(|ban| (ban.id(), ban.covered().filter(|it| !it.is_expired(now))))
+            .collect();
         if changes.is_empty() {
             return Ok(false);
         }

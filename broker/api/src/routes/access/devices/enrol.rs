@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use broker_access::{Password, User, UserKey, is_valid_username};
 use broker_config::Effective;
-use broker_control::{UserChange, UserStore, random_bytes};
+use broker_control::{UserChange, UserStore, random_bytes, wall_time};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use shard_engine::limits::ACTIVITY_ID_BYTES_MAX;
@@ -111,7 +111,7 @@ pub(crate) async fn enrol_devices(
         Ok(data.collect())
     })
     .await?;
-    broker.unban(bans).await?;
+    broker.lift_revocations(bans, wall_time()).await?;
     let enrolled = EnrolledDevices {
         data,
         authenticator_added,

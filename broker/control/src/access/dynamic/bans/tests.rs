@@ -50,6 +50,31 @@ fn bans_survive_a_restart() {
 }
 
 #[test]
+fn a_ban_outlasts_a_revocation_in_either_order() {
+    let revocation = Ban {
+        author: "acme".into(),
+        reason: Ban::DEVICE_REVOKED.into(),
+        ..ban(BannedBy::ClientId, "x", None)
+    };
+    let (ids, later) = ([(BannedBy::ClientId, Box::from("x"))], UnixMillis(3000));
+    for until in [None, Some(2000)] {
+        let other = ban(BannedBy::ClientId, "x", until);
+        for order in [[&other, &revocation], [&revocation, &other]] {
+            let bans = BanStore::default();
+            for added in order.into_iter().chain([&revocation]) {
+                bans.add(vec![added.clone()], NOW).expect("written");
+            }
+            let found = bans.find(BannedBy::ClientId, "x", later);
+            assert!(found.is_some_and(|it| it.is_revocation()));
+            assert!(bans.lift_revocations(&ids, NOW).expect("written"));
+            assert!(!bans.lift_revocations(&ids, NOW).expect("written"));
+            let found = bans.find(BannedBy::ClientId, "x", NOW);
+            assert_eq!(found.as_ref(), Some(&other));
+        }
+    }
+}
+
+#[test]
 fn adding_bans_is_atomic() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let bans = BanStore::open(folder.path()).expect("a new store opens");
