@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn the_owner_and_the_time_do_not_overlap() {
         let created_at = Instant::from_millis(2 * TIME_MAX + 1);
-        let now = created_at + core::time::Duration::from_secs(60);
+        let now = created_at + core::time::Duration::from_mins(1);
         let mut origin = Origin::new(created_at, None);
         let owner = |name, is_account| Some(Owner { name, is_account });
         for owner in [owner((1 << NAME_BITS) - 1, true), owner(1, false), None] {
