@@ -36,6 +36,7 @@ mod rewrite;
 mod send_limit;
 mod session;
 mod session_ids;
+mod sessions;
 mod stored_rules;
 mod streams;
 
@@ -47,8 +48,8 @@ mod zones;
 
 use std::sync::Arc;
 
-use shard_table::{Slab, Wheel};
-use shard_topics::{SessionIndex, Subscriber};
+use shard_table::Slab;
+use shard_topics::Subscriber;
 
 use wire_message::{Instant, PublisherId, Seed, ShardId};
 use wire_mqtt::{
@@ -67,12 +68,11 @@ use self::memory::MemoryGuard;
 use self::persistent::{Eviction, Writing};
 use self::session_ids::SessionIds;
 
-use self::tap::Tap;
 use self::tenants::TenantSessions;
 use crate::access::{Authorizer, RevokedUsers};
 use crate::admission::Admission;
 use crate::interface::{Evacuation, Outputs};
-use crate::key::{ConnectionKey, OfConnection, OfSession, SessionKey};
+use crate::key::{ConnectionKey, OfConnection, SessionKey};
 use crate::metrics::{Counters, Latencies, Traffic};
 use crate::persistence::{Persistence, QueuedPacket, Watermarks};
 use crate::routing::index;
@@ -98,9 +98,13 @@ pub use self::rewrite::Placeholders;
 pub use self::rewrite::split_prefix;
 pub(crate) use self::rewrite::{EffectiveTopic, is_within_limits, rewrite_and_mount};
 pub(crate) use self::session::{Identity, Session};
-pub(crate) use self::tap::{Dropped, EventClient, Hooked, describe};
+pub(crate) use self::sessions::Sessions;
+pub(crate) use self::tap::{Dropped, EventClient, Hooked, Tap, describe};
 pub(crate) use self::tenants::Tenancy;
-pub(crate) use self::timer::TimerId;
+pub(crate) use self::timer::{TimerId, Timers};
+
+/// A shard's connections by key.
+pub(crate) type Connections = Slab<Connection, OfConnection>;
 
 /// A shard's connections and sessions, with the state that operations on them need.
 #[derive(Debug)]
@@ -127,9 +131,9 @@ pub(crate) struct Clients {
     pub(crate) now: Instant,
     pub(crate) counters: Counters,
     pub(crate) latencies: Latencies,
-    pub(crate) connections: Slab<Connection, OfConnection>,
-    pub(crate) sessions: Slab<Session, OfSession>,
-    wheel: Wheel,
+    pub(crate) connections: Connections,
+    pub(crate) sessions: Sessions,
+    pub(crate) timers: Timers,
     pub(crate) backpressure: Backpressure,
     pub(crate) memory: MemoryGuard,
     /// Buffered fast-path acknowledgements for the current connection; see [`Self::flush_acks`].
@@ -174,8 +178,8 @@ impl Clients {
             counters: Counters::default(),
             latencies: Latencies::default(),
             connections: Slab::new(),
-            sessions: Slab::new(),
-            wheel: Wheel::new(now),
+            sessions: Sessions::new(),
+            timers: Timers::new(now),
             backpressure: Backpressure::new(seed),
             memory: MemoryGuard::default(),
             answers: Vec::new(),
@@ -248,13 +252,6 @@ impl Clients {
         Some(session)
     }
 
-    /// The key for a session index from the subscription index.
-    pub(crate) fn session_key(&self, session: SessionIndex) -> SessionKey {
-        self.sessions
-            .key_from(session.0)
-            .expect("the index names sessions that exist")
-    }
-
     /// The session of a connection that has one.
     pub(crate) fn session_of(&mut self, key: ConnectionKey) -> Option<(SessionKey, &mut Session)> {
         let session = self.connections.get(key)?.session?;
@@ -264,11 +261,6 @@ impl Clients {
     /// The state of a connection's parked packet, if it has any.
     pub(crate) fn pending(&self, key: ConnectionKey) -> Option<&PendingPacket> {
         self.connections.get(key)?.pending.as_deref()
-    }
-
-    /// The connection of a session whose client is connected.
-    pub(crate) fn connection_of(&self, key: SessionKey) -> Option<ConnectionKey> {
-        self.sessions.get(key)?.connection
     }
 
     /// Sends a packet. Not for PUBLISH.

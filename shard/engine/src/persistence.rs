@@ -21,6 +21,7 @@ mod recount;
 mod session_state;
 mod shares;
 mod waiters;
+mod writes;
 
 use std::collections::BTreeMap;
 
@@ -53,6 +54,7 @@ pub(crate) use self::waiters::{DurableWaiter, Watermarks};
 /// A shard's writes and reads in progress, and everything that waits for them.
 #[derive(Debug)]
 pub(crate) struct Persistence {
+    shard: ShardId,
     journal: Journal,
     waiters: DurableWaiters,
     reads: PendingReads,
@@ -86,6 +88,7 @@ impl Persistence {
         let pool = pool.map(|it| PoolMember::new(it, info.shard.index()));
         let pacer = Pacer::new(settings.commit);
         Self {
+            shard: info.shard,
             journal: Journal::new(info.shard, info.store, info.clock, pacer),
             waiters: DurableWaiters::new(info.shards),
             reads: PendingReads::new(),

@@ -2,6 +2,7 @@
 
 mod budget;
 mod envelope;
+mod filters;
 mod receivers;
 mod requests;
 mod rings;
@@ -9,6 +10,7 @@ mod router;
 
 pub(crate) use self::budget::{EntryRest, MatchBudget, Written};
 pub(crate) use self::envelope::{DeliveryOptions, Encoded, Envelope, index};
+pub(crate) use self::filters::{counts_as_wildcard, is_system, presence, text_as_indexed, text_of};
 pub(crate) use self::receivers::Receivers;
 pub(crate) use self::requests::{PinnedRoute, Request, Resolving, ResolvingKey, RouteWaiter};
 pub(crate) use self::rings::Rings;

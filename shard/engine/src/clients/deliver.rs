@@ -86,7 +86,7 @@ impl Clients {
         if !unbounded && self.discard_if_too_large(connection_key, options, envelope) {
             return Delivered::Done;
         }
-        if self.stored(key).is_some() {
+        if self.sessions.stored(key).is_some() {
             self.deliver_stored(key, connection_key, options, envelope, out);
             return Delivered::Done;
         }
@@ -106,7 +106,7 @@ impl Clients {
         now: Instant,
         out: &mut Outputs,
     ) -> Delivered {
-        if let Some(connection) = self.connection_of(key) {
+        if let Some(connection) = self.sessions.connection_of(key) {
             // No acknowledgements drain a queue of QoS 0, and one budget per turn may be less than what arrives.
             let has_backlog = self
                 .connections
@@ -143,7 +143,7 @@ impl Clients {
         options: &DeliveryOptions<'_>,
         envelope: &mut Envelope<'_>,
     ) -> Delivered {
-        if self.stored(key).is_some() {
+        if self.sessions.stored(key).is_some() {
             return self.enqueue_stored(key, options, envelope);
         }
         let delivery = options.delivery(envelope);
@@ -215,7 +215,7 @@ impl Clients {
             });
         }
         // The client has used up its budget for this turn.
-        let connection = self.connection_of(key);
+        let connection = self.sessions.connection_of(key);
         if let Some(connection) = connection.and_then(|key| self.connections.get_mut(key)) {
             connection.has_backlog = true;
         }
@@ -240,7 +240,10 @@ impl Clients {
             group: delivery.group(),
             ..DeliveryOptions::of(&delivery, &ids)
         };
-        let stored = self.stored(key).filter(|_| delivery.record().is_some());
+        let stored = self
+            .sessions
+            .stored(key)
+            .filter(|_| delivery.record().is_some());
         let withheld = self.withhold(key, &envelope, &options);
         if withheld == Some(Discard::NotSubscribed) && options.qos != Qos::AtMostOnce {
             self.discard(key, Discard::NotSubscribed, 1);
@@ -256,7 +259,7 @@ impl Clients {
             }
             if stored.is_some() && self.is_strict(connection) {
                 self.store.journal_mut().request_sync();
-                let waits = self.waits_written();
+                let waits = self.store.waits_written();
                 self.send_qos0_after(connection, &options, &envelope, waits, out);
             } else if self.has_waiting_publish(connection) {
                 self.send_qos0_after(connection, &options, &envelope, Watermarks::NONE, out);
@@ -269,7 +272,7 @@ impl Clients {
             self.send_stored(key, connection, number, delivery, out);
             return;
         }
-        if self.stored(key).is_some() {
+        if self.sessions.stored(key).is_some() {
             // A retained message bypasses the queue, so it is stored here with its packet ID.
             self.deliver_stored(key, connection, &options, &mut envelope, out);
             return;

@@ -237,7 +237,7 @@ impl Clients {
 
     #[inline(never)]
     fn is_denied_in(&self, id: GroupId, member: &Member) -> bool {
-        let key = self.session_key(member.session);
+        let key = self.sessions.session_key(member.session);
         self.filtered.is_denied(key, id.into())
     }
 
@@ -323,7 +323,7 @@ impl Clients {
     /// Decides whether a session's connection is plain. The fast path copies packets to those without a check.
     #[inline]
     pub(crate) fn update_plain(&mut self, key: SessionKey) {
-        let connection = self.connection_of(key);
+        let connection = self.sessions.connection_of(key);
         if let Some(connection) = connection.and_then(|it| self.connections.get_mut(it)) {
             connection.plain = !connection.mounted
                 && connection.packet_bytes_max == u32::MAX

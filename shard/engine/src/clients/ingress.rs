@@ -32,19 +32,13 @@ impl Clients {
     /// [`ReasonCode::NotAuthorized`] if it is reserved, and [`ReasonCode::TopicNameInvalid`] if it exceeds the limits.
     #[inline]
     pub(crate) fn check_topic(&self, text: &str) -> Result<(), ReasonCode> {
-        if self.is_reserved(text) {
+        if self.rules.is_reserved(text) {
             Err(ReasonCode::NotAuthorized)
         } else if is_within_limits(text, &self.settings.mqtt) {
             Ok(())
         } else {
             Err(ReasonCode::TopicNameInvalid)
         }
-    }
-
-    /// Whether a topic is below `$SYS` or `$sparkplug/certificates`, where only the broker's own reports are published.
-    #[inline]
-    pub(crate) fn is_reserved(&self, text: &str) -> bool {
-        text.starts_with("$SYS/") || self.rules.is_reserved(text)
     }
 
     /// The topic of a new message after rewriting and mounting. A `$delayed` prefix stays in front.
@@ -76,7 +70,7 @@ impl Clients {
         };
         match named {
             Cow::Borrowed(_) => Ok(EffectiveTopic::Borrowed(topic)),
-            Cow::Owned(text) if self.is_reserved(&text) => Err(ReasonCode::NotAuthorized),
+            Cow::Owned(text) if self.rules.is_reserved(&text) => Err(ReasonCode::NotAuthorized),
             Cow::Owned(text) => TopicName::try_from(text.as_str())
                 .map(EffectiveTopic::Owned)
                 .map_err(|_| ReasonCode::TopicNameInvalid),

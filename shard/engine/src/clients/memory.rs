@@ -55,7 +55,7 @@ impl Clients {
                 next: 0,
                 threshold_bytes: FIRST_THRESHOLD_BYTES,
             });
-            self.wheel.schedule(self.now, TimerId::Memory.to_bits());
+            self.timers.schedule(self.now, TimerId::Memory);
         }
     }
 
@@ -104,7 +104,7 @@ impl Clients {
             }
         }
         self.memory.sweep = Some(sweep);
-        self.wheel.schedule(due, TimerId::Memory.to_bits());
+        self.timers.schedule(due, TimerId::Memory);
         large
     }
 

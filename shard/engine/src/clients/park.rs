@@ -87,7 +87,9 @@ impl Clients {
         client: &str,
         now: Instant,
     ) -> bool {
-        let previous = self.find(client).and_then(|it| self.connection_of(it));
+        let previous = self
+            .find(client)
+            .and_then(|it| self.sessions.connection_of(it));
         let waiting = previous.and_then(|it| self.pending(it)?.waiting);
         if matches!(waiting, Some(Wait::Room | Wait::Route | Wait::Rules | Wait::Stored)) && let timeout = self.mqtt_at(key).connect_timeout
             && let Some(connection) = self.connections.get_mut(key)

@@ -155,12 +155,7 @@ impl RetainedReplay {
     }
 }
 
-impl Clients {
-    /// The replay that a session is working on.
-    pub(crate) fn front_replay(&mut self, key: SessionKey) -> Option<&mut RetainedReplay> {
-        self.sessions.get_mut(key)?.replays_mut()?.queue.front_mut()
-    }
-}
+impl Clients {}
 
 /// The initial and maximum backoff for a shard that is not ready.
 pub(crate) const BACKOFF_MIN: Duration = Duration::from_millis(4);

@@ -130,10 +130,10 @@ impl Tap {
         of_rules.into_iter().chain(of_sparkplug).collect()
     }
 
-    /// Whether a topic is reserved for Sparkplug certificates.
+    /// Whether only the broker may publish to a topic.
     #[inline]
     pub(crate) fn is_reserved(&self, topic: &str) -> bool {
-        self.is_sparkplug_aware && sparkplug::is_certificate(topic)
+        topic.starts_with("$SYS/") || self.is_sparkplug_aware && sparkplug::is_certificate(topic)
     }
 
     /// Whether a rule or a hook may read the ID of a message.

@@ -1,9 +1,9 @@
 //! Timers, and their IDs in the timer wheel.
 
-use shard_table::Key;
+use shard_table::{Key, Wheel};
 use wire_message::Instant;
 
-use super::Clients;
+use super::{Clients, Sessions};
 use crate::key::{ConnectionKey, InternalKey, OfConnection, OfSession, SessionKey, SubscribeKey};
 
 /// Bits that a key leaves free at the top.
@@ -101,41 +101,55 @@ impl TimerId {
     }
 }
 
-impl Clients {
-    /// Arms a timer. Timers are never cancelled.
+/// A shard's timers, which are never cancelled.
+#[derive(Debug)]
+pub(crate) struct Timers(Wheel);
+
+impl Timers {
+    pub(super) fn new(now: Instant) -> Self {
+        Self(Wheel::new(now))
+    }
+
     pub(crate) fn schedule(&mut self, at: Instant, timer: TimerId) {
-        self.wheel.schedule(at, timer.to_bits());
+        self.0.schedule(at, timer.to_bits());
     }
 
-    /// Arms the connection's timer for `at`, unless it is due earlier.
-    pub(crate) fn arm_connection(&mut self, key: ConnectionKey, at: Instant) {
-        if let Some(connection) = self.connections.get_mut(key)
-            && at < connection.armed
-        {
-            connection.armed = at;
-            self.wheel.schedule(at, TimerId::Connection(key).to_bits());
-        }
-    }
-
-    /// Arms the session's timer for `at`, unless it is due earlier.
-    pub(crate) fn arm_session(&mut self, key: SessionKey, at: Instant) {
-        if let Some(session) = self.sessions.get_mut(key)
+    /// Arms a session's timer for `at`, unless it is due earlier.
+    pub(crate) fn arm_session(&mut self, sessions: &mut Sessions, key: SessionKey, at: Instant) {
+        if let Some(session) = sessions.get_mut(key)
             && at < session.armed
         {
             session.armed = at;
-            self.wheel.schedule(at, TimerId::Session(key).to_bits());
+            self.schedule(at, TimerId::Session(key));
         }
     }
 
     /// Takes the next timer that is due, within a budget.
     #[inline]
-    pub(crate) fn poll_timer(&mut self, now: Instant, budget: &mut usize) -> Option<TimerId> {
-        self.wheel.poll(now, budget).map(TimerId::from_bits)
+    pub(crate) fn poll(&mut self, now: Instant, budget: &mut usize) -> Option<TimerId> {
+        self.0.poll(now, budget).map(TimerId::from_bits)
     }
 
     /// When the next timer is due.
     #[inline]
-    pub(crate) fn next_timer(&self) -> Option<Instant> {
-        self.wheel.next_due()
+    pub(crate) fn next_due(&self) -> Option<Instant> {
+        self.0.next_due()
+    }
+}
+
+impl Clients {
+    /// Arms a connection's timer for `at`, unless it is due earlier.
+    pub(crate) fn arm_connection(&mut self, key: ConnectionKey, at: Instant) {
+        if let Some(connection) = self.connections.get_mut(key)
+            && at < connection.armed
+        {
+            connection.armed = at;
+            self.timers.schedule(at, TimerId::Connection(key));
+        }
+    }
+
+    /// See [`Timers::arm_session`].
+    pub(crate) fn arm_session(&mut self, key: SessionKey, at: Instant) {
+        self.timers.arm_session(&mut self.sessions, key, at);
     }
 }

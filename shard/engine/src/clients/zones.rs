@@ -44,7 +44,7 @@ impl Clients {
         if self.generations.is_uniform() {
             return &self.settings.mqtt;
         }
-        let connection = self.connection_of(key);
+        let connection = self.sessions.connection_of(key);
         connection.map_or_else(|| self.mqtt_of(key), |it| self.mqtt_at(it))
     }
 

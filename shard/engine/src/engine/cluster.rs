@@ -129,7 +129,7 @@ impl Engine {
             }
         }
         if !self.cluster.members.is_joined() {
-            self.clients.schedule(now + TICK, TimerId::Cluster);
+            self.clients.timers.schedule(now + TICK, TimerId::Cluster);
         }
         self.cluster.members.update(members, now);
         self.note_absent_nodes(now);
@@ -188,7 +188,7 @@ impl Engine {
     fn arm_tick(&mut self, now: Instant) {
         let has_work = self.has_tick_work(now);
         if let Some(at) = self.cluster.ticker.end_turn(has_work, now) {
-            self.clients.schedule(at, TimerId::Cluster);
+            self.clients.timers.schedule(at, TimerId::Cluster);
         }
     }
 

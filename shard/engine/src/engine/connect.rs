@@ -274,7 +274,8 @@ impl Engine {
         let checked = self.clients.check_topic(will.topic.as_str());
         checked.map_err(|reason| (will, reason))?;
         let now = self.info.clock.at(self.clients.now);
-        if self.is_delayed_topic(will.topic) && split_delay(&self.clients, will.topic, now).is_err()
+        if self.is_delayed_topic(will.topic)
+            && split_delay(&self.clients.rules, will.topic, now).is_err()
         {
             return Err((will, ReasonCode::TopicNameInvalid));
         }

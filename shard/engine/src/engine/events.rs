@@ -382,11 +382,6 @@ fn client_fields(connection: &shard_rules::Connection<'_>) -> String {
     fields
 }
 
-/// Whether a filter can match `$SYS` topics. A leading wildcard does not, \[v5 4.7.2-1\].
-pub(crate) fn is_system(filter: FilterRef<'_>) -> bool {
-    filter.as_str().starts_with("$SYS/")
-}
-
 /// Builds a non-retained QoS 0 message from the broker.
 fn broker_message(topic: TopicRef<'_>, payload: &[u8], now: wire_message::Instant) -> Message {
     let message = MessageRef {
@@ -401,27 +396,6 @@ fn broker_message(topic: TopicRef<'_>, payload: &[u8], now: wire_message::Instan
         provenance: Provenance::NONE,
     };
     message.to_message()
-}
-
-/// The text that a client subscribes with.
-pub(crate) fn text_of(target: FilterTarget<'_>) -> String {
-    match target {
-        FilterTarget::Exclusive(filter) => format!("$exclusive/{filter}"),
-        FilterTarget::Plain(filter) => filter.as_str().into(),
-        FilterTarget::Shared(group, filter) if group.as_str() == "$queue" => {
-            format!("$queue/{filter}")
-        }
-        FilterTarget::Shared(group, filter) => format!("$share/{}/{filter}", group.as_str()),
-    }
-}
-
-/// The same for a subscription in the index, where only its options say that it is exclusive.
-pub(crate) fn text_as_indexed(target: FilterTarget<'_>, subscription: &Subscription) -> String {
-    if subscription.exclusive {
-        text_of(FilterTarget::Exclusive(target.filter()))
-    } else {
-        text_of(target)
-    }
 }
 
 /// Appends the field with a client's attributes.

@@ -99,7 +99,10 @@ impl Engine {
     pub(super) const fn delayed_handler(&mut self) -> DelayedHandler<'_> {
         DelayedHandler {
             delayed: &mut self.delayed,
-            clients: &mut self.clients,
+            store: &mut self.clients.store,
+            timers: &mut self.clients.timers,
+            rules: &self.clients.rules,
+            settings: &self.clients.settings,
             info: &self.info,
         }
     }
@@ -168,7 +171,8 @@ impl Engine {
     pub(super) const fn retain_handler(&mut self) -> RetainHandler<'_> {
         RetainHandler {
             internal: &mut self.internal,
-            clients: &mut self.clients,
+            store: &mut self.clients.store,
+            timers: &mut self.clients.timers,
             rings: &mut self.rings,
             info: &self.info,
         }

@@ -102,7 +102,9 @@ impl Engine {
                 break;
             }
         }
-        self.clients.schedule(now + POLL_INTERVAL, TimerId::Stop);
+        self.clients
+            .timers
+            .schedule(now + POLL_INTERVAL, TimerId::Stop);
     }
 
     fn enter_phase(&mut self, phase: Phase, now: Instant) {
@@ -177,7 +179,7 @@ impl Engine {
             {
                 continue;
             }
-            if self.clients.connection_of(key).is_some() {
+            if self.clients.sessions.connection_of(key).is_some() {
                 self.session_event(key, SessionEvent::Stopping);
             }
             if !self.keeps_will(key) {
@@ -196,7 +198,7 @@ impl Engine {
     fn keeps_will(&self, key: SessionKey) -> bool {
         let session = self.clients.sessions.get(key);
         let will = session.and_then(|session| session.will());
-        self.clients.stored(key).is_some() && will.is_some_and(|will| will.delay_s() > 0)
+        self.clients.sessions.stored(key).is_some() && will.is_some_and(|will| will.delay_s() > 0)
     }
 
     fn disconnect_from(&mut self, mut index: u32, now: Instant, out: &mut Outputs) -> Phase {

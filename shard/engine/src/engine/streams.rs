@@ -61,7 +61,7 @@ impl Engine {
 
     fn arm_streams(&mut self, at: Instant) {
         if !core::mem::replace(&mut self.clients.streams.is_ticking, true) {
-            self.clients.schedule(at, TimerId::Streams);
+            self.clients.timers.schedule(at, TimerId::Streams);
         }
     }
 
@@ -117,7 +117,7 @@ impl Engine {
         }
         self.clients.streams.is_ticking = is_used;
         if is_used {
-            self.clients.schedule(now + TICK, TimerId::Streams);
+            self.clients.timers.schedule(now + TICK, TimerId::Streams);
             self.wake_streams();
         }
     }

@@ -182,7 +182,8 @@ impl Engine {
             && wait_property(subscribe).unwrap_or_else(|| {
                 // A stored session has missed nothing for the filters that it repeats.
                 self.clients.mqtt_of(session).subscribe_everywhere
-                    && !(self.clients.stored(session).is_some() && self.has_all(session, &items))
+                    && !(self.clients.sessions.stored(session).is_some()
+                        && self.has_all(session, &items))
             });
         let reply = (Reply::Suback(subscribe.packet_id), waits);
         self.start_subscribing(key, session, reply, items, now, out);
@@ -207,7 +208,10 @@ impl Engine {
             (Reply::None, false)
         } else {
             // The barrier of a stored session serves it already.
-            (Reply::Connack, self.clients.stored(session).is_none())
+            (
+                Reply::Connack,
+                self.clients.sessions.stored(session).is_none(),
+            )
         };
         self.start_subscribing(key, session, reply, items, now, out);
     }
@@ -368,7 +372,7 @@ impl Engine {
             awaited: 1,
             skips_barrier: !waits,
             needs_stored_barrier: self.cluster.is_replicated()
-                && self.clients.stored(session).is_some(),
+                && self.clients.sessions.stored(session).is_some(),
         };
         let key = self.subscribing.insert(progress);
         self.subscribe_slice(key, now, out);
@@ -395,7 +399,7 @@ impl Engine {
         }
         if end < count {
             let next = now + Duration::from_nanos(1);
-            self.clients.schedule(next, TimerId::Subscribe(key));
+            self.clients.timers.schedule(next, TimerId::Subscribe(key));
         } else {
             // Release the initial count, which prevented completion before all requests were sent.
             self.handle_subscribe_reply(key, now, out);
@@ -437,17 +441,4 @@ impl Engine {
 /// Parses a filter that is known to be valid.
 fn target(text: &str) -> FilterTarget<'_> {
     FilterTarget::parse(text).expect("the filter was validated")
-}
-
-/// Whether a subscription counts towards `wildcard_subscriptions_max`.
-pub(crate) fn counts_as_wildcard(target: FilterTarget<'_>) -> bool {
-    matches!(target, FilterTarget::Shared(..)) || target.filter().is_wildcard()
-}
-
-const fn presence(is_online: bool) -> Presence {
-    if is_online {
-        Presence::Online
-    } else {
-        Presence::Offline
-    }
 }

@@ -35,7 +35,7 @@ impl Engine {
         }
         self.shard_event(ShardEvent::TimersDue, now, out);
         let mut budget = TIMERS_PER_TURN_MAX;
-        while let Some(timer) = self.clients.poll_timer(now, &mut budget) {
+        while let Some(timer) = self.clients.timers.poll(now, &mut budget) {
             match timer {
                 TimerId::Cluster => self.shard_event(ShardEvent::Tick, now, out),
                 TimerId::Connection(key) => self.connection_timer(key, links, now, out),
@@ -77,7 +77,7 @@ impl Engine {
         {
             return Some(Instant::ZERO);
         }
-        let wheel = self.clients.next_timer();
+        let wheel = self.clients.timers.next_due();
         let commit = self.clients.store.journal().next_timeout();
         wheel
             .into_iter()
@@ -478,7 +478,7 @@ impl Clients {
     /// The limits for what the session's client sends.
     pub(super) fn inbound_limits(&self, key: SessionKey) -> shard_session::InboundLimits {
         let limits = self.mqtt_of(key).inbound;
-        let connection = self.connection_of(key);
+        let connection = self.sessions.connection_of(key);
         let connection = connection.and_then(|connection| self.connections.get(connection));
         let v5 = connection.is_some_and(|connection| connection.version == Version::V5);
         if v5 {

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use cluster_link::Peer;
 use cluster_link::link::DeliveryTag;
 use shard_topics::{Mark, Presence, RetainedCursor, RouteQuery, SessionIndex};
-use store_model::{Origin, Receipt, StoredReceipt};
-use wire_message::{Instant, Message, PublisherId, TopicFilter};
+use store_model::{Number, Origin, Receipt, StoredReceipt};
+use wire_message::{FilterTarget, Instant, Message, PublisherId, TopicFilter};
 
 use super::StreamRpc;
 use super::batch::PublishBatch;
@@ -122,6 +122,28 @@ pub struct Interested {
     pub options: InterestOptions,
     /// The partition of a replicated session.
     pub partition: Option<u16>,
+}
+
+impl Interested {
+    /// The interest that a subscription registers with the owners of its filter. `session` is its number, if it is stored.
+    pub(crate) fn new(
+        target: FilterTarget<'_>,
+        mark: Mark,
+        presence: Presence,
+        session: Option<Number>,
+    ) -> Self {
+        let options = match target {
+            FilterTarget::Shared(group, _) => {
+                InterestOptions::Member(group.as_str().into(), presence, mark)
+            }
+            FilterTarget::Exclusive(_) | FilterTarget::Plain(_) => InterestOptions::Plain(mark),
+        };
+        Self {
+            filter: target.filter().to_owned(),
+            options,
+            partition: session.and_then(Number::partition),
+        }
+    }
 }
 
 /// The kind of subscription.

@@ -159,7 +159,7 @@ impl Clients {
         if limiter.charge(1, rate, self.now) != Charge::Passed {
             if denials.suppressed == 0 {
                 let later = self.now + Duration::from_secs(1);
-                self.wheel.schedule(later, TimerId::Denials.to_bits());
+                self.timers.schedule(later, TimerId::Denials);
             }
             denials.suppressed += 1;
             return false;

@@ -7,25 +7,6 @@ use crate::interface::{AdminReply, ControlOutput, ControlRequestId, Outputs};
 use crate::persistence::{Continuation, DeferredKey, DurableWaiter, Watermarks};
 
 impl Clients {
-    /// Writes `operations` once `waits` is durable.
-    pub(crate) fn write_after(&mut self, waits: Watermarks, operations: Vec<Operation>) {
-        if operations.is_empty() {
-            return;
-        }
-        // This shard's own writes reach the disk in order, except for promised ones.
-        let waits = if self.store.journal().has_promises() {
-            waits
-        } else {
-            waits.without(self.here)
-        };
-        let store = &mut self.store;
-        let Some(unmet) = store.unmet(&waits) else {
-            return self.write_all(operations);
-        };
-        let key = store.defer(waits, Continuation::Write(operations));
-        store.register(unmet, DurableWaiter::Deferred(key));
-    }
-
     /// Replies to the control plane once `waits` is durable.
     pub(crate) fn answer_when_durable(
         &mut self,
@@ -58,15 +39,8 @@ impl Clients {
             Some(Continuation::Answer(id, reply)) => {
                 out.control(ControlOutput::Reply { id, reply: *reply });
             }
-            Some(Continuation::Write(operations)) => self.write_all(operations),
+            Some(Continuation::Write(operations)) => self.store.write_all(operations),
             None => {}
-        }
-    }
-
-    fn write_all(&mut self, operations: Vec<Operation>) {
-        self.store.journal_mut().begin();
-        for operation in operations {
-            self.store.push(operation);
         }
     }
 }

@@ -131,11 +131,6 @@ impl Clients {
         }
     }
 
-    /// The watermark that covers all writes so far.
-    pub(crate) fn waits_written(&self) -> Watermarks {
-        Watermarks::on(self.here, self.store.journal().written().0)
-    }
-
     /// Whether acknowledgements wait for durability.
     pub(crate) fn is_strict(&self, key: ConnectionKey) -> bool {
         self.connections.get(key).is_some_and(|c| c.strict)

@@ -11,6 +11,7 @@ use wire_message::{Message, TopicRef};
 use wire_mqtt::PacketId;
 
 use crate::clients::Clients;
+use crate::clients::Sessions;
 use crate::key::SessionKey;
 use crate::persistence::part_bytes;
 use crate::routing::{DeliveryOptions, Envelope};
@@ -235,24 +236,6 @@ impl Clients {
             None => {}
         }
     }
-
-    /// Takes the entry of a delivery that moves to its group, if it is stored. `id` is its packet ID if it was in flight.
-    pub(crate) fn take_entry(
-        &mut self,
-        key: SessionKey,
-        delivery: &Delivery,
-        id: Option<PacketId>,
-    ) -> Option<MovedEntry> {
-        let (record, session) = (delivery.record()?, self.sessions.get_mut(key)?);
-        // An outstanding read may still return it.
-        if let Some(disk) = session.disk.as_mut().filter(|it| it.is_reading_page) {
-            disk.reading_mut().removed.insert(record.number);
-        }
-        Some(MovedEntry {
-            place: place(session.number, record),
-            flight: id.filter(|_| record.has_flight),
-        })
-    }
 }
 
 /// The store position of an entry.
@@ -262,5 +245,25 @@ pub(crate) const fn place(session: Number, record: Record) -> EntryPlace {
         priority: record.priority,
         number: Number(record.number),
         is_shared: record.is_shared,
+    }
+}
+
+impl Sessions {
+    /// Takes the entry of a delivery that moves to its group, if it is stored. `id` is its packet ID if it was in flight.
+    pub(crate) fn take_entry(
+        &mut self,
+        key: SessionKey,
+        delivery: &Delivery,
+        id: Option<PacketId>,
+    ) -> Option<MovedEntry> {
+        let (record, session) = (delivery.record()?, self.get_mut(key)?);
+        // An outstanding read may still return it.
+        if let Some(disk) = session.disk.as_mut().filter(|it| it.is_reading_page) {
+            disk.reading_mut().removed.insert(record.number);
+        }
+        Some(MovedEntry {
+            place: place(session.number, record),
+            flight: id.filter(|_| record.has_flight),
+        })
     }
 }

@@ -146,7 +146,7 @@ impl Clients {
                 continue;
             }
             self.eviction.longest.remove(&place);
-            if let Some(disk) = self.disk_of(key) {
+            if let Some(disk) = self.sessions.disk_of(key) {
                 disk.forget_candidates();
             }
         }
@@ -156,7 +156,7 @@ impl Clients {
         let at = self.now + delay;
         if self.eviction.timer.is_none_or(|armed| at < armed) {
             self.eviction.timer = Some(at);
-            self.schedule(at, TimerId::Eviction);
+            self.timers.schedule(at, TimerId::Eviction);
         }
     }
 

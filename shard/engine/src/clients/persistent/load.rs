@@ -9,7 +9,7 @@ use crate::persistence::{Loading, ReadKind};
 impl Clients {
     /// Cancels a session's load, and returns the connection that waits for it.
     pub(crate) fn take_loading(&mut self, key: SessionKey) -> Option<ConnectionKey> {
-        let disk = self.disk_of(key)?;
+        let disk = self.sessions.disk_of(key)?;
         Some(disk.take_loading()?.connection)
     }
 
@@ -58,7 +58,7 @@ impl Clients {
 
     /// Issues the next read of a load. Returns true once everything has been read.
     pub(crate) fn advance_load(&mut self, key: SessionKey) -> bool {
-        let Some(disk) = self.disk_of(key) else {
+        let Some(disk) = self.sessions.disk_of(key) else {
             return false;
         };
         let (generation, Some(loading)) = (disk.generation, disk.loading_mut()) else {
@@ -103,7 +103,7 @@ impl Clients {
 
     /// The load in progress, unless the read `generation` is stale.
     pub(crate) fn loading(&mut self, key: SessionKey, generation: u16) -> Option<&mut Loading> {
-        let disk = self.disk_of(key)?;
+        let disk = self.sessions.disk_of(key)?;
         if disk.generation == generation {
             disk.loading_mut()
         } else {

@@ -8,9 +8,11 @@ use shard_topics::{Index, SubscriptionId};
 use store_model::{EntryKey, Read, StoredEntry};
 use wire_message::Qos;
 
+use crate::clients::Sessions;
 use crate::clients::{Clients, order};
 use crate::key::SessionKey;
 use crate::limits::{PAGE_LOW, PAGE_LOW_BYTES};
+use crate::persistence::Persistence;
 use crate::persistence::{ENTRY_BYTES, ReadKind, StoredState, part_bytes};
 
 impl Clients {
@@ -61,12 +63,17 @@ impl Clients {
         disk.generation = disk.generation.wrapping_add(1);
         disk.stop_reading();
         disk.is_loaded = false;
-        self.free_empty_stored_state(key);
+        self.sessions
+            .free_empty_stored_state(key, &mut self.store, &mut self.queued);
     }
 
     /// Evicts a session that was loaded for a CONNECT that did not complete.
     pub(crate) fn evict_loaded_queue(&mut self, key: SessionKey) {
-        if self.disk_of(key).is_some_and(|disk| disk.is_loaded) {
+        if self
+            .sessions
+            .disk_of(key)
+            .is_some_and(|disk| disk.is_loaded)
+        {
             self.evict_queue(key);
         }
     }
@@ -93,40 +100,6 @@ impl Clients {
             session,
             after,
         });
-    }
-
-    /// Frees a session's on-disk queue state if it is empty.
-    pub(crate) fn free_empty_stored_state(&mut self, key: SessionKey) {
-        if let Some(session) = self.sessions.get_mut(key)
-            && session.disk.as_ref().is_some_and(|disk| disk.is_empty())
-        {
-            let disk = session.disk.take();
-            let entries = disk.as_ref().map_or(0, |disk| disk.entries());
-            self.queued -= entries.min(self.queued);
-            let waiting = disk.map_or(0, |disk| disk.waiting_bytes());
-            let tenant = self.store.quota().tenant_of(&session.client);
-            self.store.account(tenant).change(waiting, 0);
-        }
-    }
-
-    /// Subtracts an entry that was only on disk from its session's queue.
-    pub(crate) fn uncount_entry(&mut self, key: SessionKey, entry: &StoredEntry, is_sent: bool) {
-        let Some(session) = self.sessions.get_mut(key) else {
-            return;
-        };
-        let tenant = self.store.quota().tenant_of(&session.client);
-        let Some(disk) = session.disk.as_mut() else {
-            return;
-        };
-        if is_sent {
-            let bytes = ENTRY_BYTES + part_bytes(&entry.message, 1);
-            disk.remove_inflight(bytes, self.store.account(tenant));
-        } else {
-            self.queued = self.queued.saturating_sub(disk.entries().min(1));
-            disk.remove_entries(1, self.store.account(tenant));
-            disk.bytes = disk.bytes.saturating_sub(entry.message.cost_bytes() as u64);
-            disk.reset_trimming();
-        }
     }
 
     /// The delivery of an entry that was read.
@@ -178,14 +151,14 @@ impl Clients {
         last: Option<EntryKey>,
         index: &Index,
     ) -> bool {
-        let reading = self.disk_of(key).map(StoredState::reading_mut);
+        let reading = self.sessions.disk_of(key).map(StoredState::reading_mut);
         let read_ahead = reading.map(|reading| core::mem::take(&mut reading.read_ahead));
         let mut read_ahead = read_ahead.unwrap_or_default();
         let mut deliveries = Vec::new();
         for entry in entries {
             seen.insert(entry.number.0);
             let is_sent = read_ahead.remove(&entry.number.0);
-            if !is_sent && !self.has_moved(key, entry.number.0) {
+            if !is_sent && !self.sessions.has_moved(key, entry.number.0) {
                 deliveries.push(self.stored_delivery(key, entry, false, index));
             }
         }
@@ -231,7 +204,8 @@ impl Clients {
         if session.connection.is_none() {
             return false;
         }
-        self.free_empty_stored_state(key);
+        self.sessions
+            .free_empty_stored_state(key, &mut self.store, &mut self.queued);
         self.has_topic_restrictions(key)
     }
 }
@@ -245,4 +219,53 @@ fn prorated_bytes(delivery: &Delivery) -> u64 {
         1
     };
     ENTRY_BYTES + part_bytes(delivery.message(), holders)
+}
+
+/// `queued` is the number of messages in all queues of the shard.
+impl Sessions {
+    /// Frees a session's on-disk queue state if it is empty.
+    pub(crate) fn free_empty_stored_state(
+        &mut self,
+        key: SessionKey,
+        store: &mut Persistence,
+        queued: &mut u64,
+    ) {
+        if let Some(session) = self.get_mut(key)
+            && session.disk.as_ref().is_some_and(|disk| disk.is_empty())
+        {
+            let disk = session.disk.take();
+            let entries = disk.as_ref().map_or(0, |disk| disk.entries());
+            *queued -= entries.min(*queued);
+            let waiting = disk.map_or(0, |disk| disk.waiting_bytes());
+            let tenant = store.quota().tenant_of(&session.client);
+            store.account(tenant).change(waiting, 0);
+        }
+    }
+
+    /// Subtracts an entry that was only on disk from its session's queue.
+    pub(crate) fn uncount_entry(
+        &mut self,
+        key: SessionKey,
+        entry: &StoredEntry,
+        is_sent: bool,
+        store: &mut Persistence,
+        queued: &mut u64,
+    ) {
+        let Some(session) = self.get_mut(key) else {
+            return;
+        };
+        let tenant = store.quota().tenant_of(&session.client);
+        let Some(disk) = session.disk.as_mut() else {
+            return;
+        };
+        if is_sent {
+            let bytes = ENTRY_BYTES + part_bytes(&entry.message, 1);
+            disk.remove_inflight(bytes, store.account(tenant));
+        } else {
+            *queued = queued.saturating_sub(disk.entries().min(1));
+            disk.remove_entries(1, store.account(tenant));
+            disk.bytes = disk.bytes.saturating_sub(entry.message.cost_bytes() as u64);
+            disk.reset_trimming();
+        }
+    }
 }

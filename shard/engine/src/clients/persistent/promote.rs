@@ -23,7 +23,7 @@ impl Clients {
         let expiry_s = connect.properties.session_expiry_interval_s;
         let is_persistent =
             connect.version != Version::V5 || expiry_s.is_some_and(|expiry| expiry > 0);
-        is_persistent && self.stored(session).is_none() && self.is_durable_listener(key)
+        is_persistent && self.sessions.stored(session).is_none() && self.is_durable_listener(key)
     }
 
     /// Writes the in-flight messages.

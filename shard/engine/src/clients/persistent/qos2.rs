@@ -25,7 +25,7 @@ impl Clients {
         if publish.qos != Qos::ExactlyOnce {
             return None;
         }
-        let (number, id) = (self.stored(key)?, publish.packet_id?);
+        let (number, id) = (self.sessions.stored(key)?, publish.packet_id?);
         let session = self.sessions.get(key)?;
         let exchange = session.disk.as_ref();
         let exchange = exchange.and_then(|disk| disk.exchanges.get(&id));
@@ -115,7 +115,11 @@ impl Clients {
         id: PacketId,
         waits: &Watermarks,
     ) {
-        if let Some(exchange) = self.disk_of(key).and_then(|it| it.exchanges.get_mut(&id)) {
+        if let Some(exchange) = self
+            .sessions
+            .disk_of(key)
+            .and_then(|it| it.exchanges.get_mut(&id))
+        {
             (exchange.unretained_since, exchange.waits) = (None, waits.clone());
         }
     }
@@ -129,10 +133,10 @@ impl Clients {
     /// Completes a QoS 2 exchange and removes its dedup records. Returns whether that causes a
     /// write.
     pub(crate) fn close_exchange(&mut self, key: SessionKey, id: PacketId) -> bool {
-        let Some(number) = self.stored(key) else {
+        let Some(number) = self.sessions.stored(key) else {
             return false;
         };
-        let disk = self.disk_of(key);
+        let disk = self.sessions.disk_of(key);
         let Some(exchange) = disk.and_then(|disk| disk.exchanges.remove(&id)) else {
             return false;
         };
@@ -142,8 +146,9 @@ impl Clients {
         };
         let parts = exchange.parts.into_iter();
         let operations = parts.map(|part| Operation::DropReceipt { origin, part });
-        self.write_after(exchange.waits, operations.collect());
-        self.free_empty_stored_state(key);
+        self.store.write_after(exchange.waits, operations.collect());
+        self.sessions
+            .free_empty_stored_state(key, &mut self.store, &mut self.queued);
         true
     }
 

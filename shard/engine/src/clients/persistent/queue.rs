@@ -203,11 +203,6 @@ impl Clients {
         }
         self.note_growth(key);
     }
-
-    /// A session's on-disk state, if any.
-    pub(crate) fn disk_of(&mut self, key: SessionKey) -> Option<&mut StoredState> {
-        self.sessions.get_mut(key)?.disk.as_deref_mut()
-    }
 }
 
 impl Session {

@@ -19,12 +19,7 @@ impl Clients {
             return;
         };
         let read = build(session.number);
-        self.queue_read(Reader::Session(key, kind), read);
-    }
-
-    /// Queues a store read for any reader.
-    pub(crate) fn queue_read(&mut self, reader: Reader, read: Read) {
-        self.store.reads_mut().push(reader, read);
+        self.store.queue_read(Reader::Session(key, kind), read);
     }
 
     /// Whether a read can be issued now.
@@ -52,11 +47,5 @@ impl Clients {
         let on_disk = |disk: &crate::persistence::StoredState| disk.more && !disk.is_loaded;
         session.is_stored()
             && (session.never_loaded || session.disk.as_deref().is_some_and(on_disk))
-    }
-
-    /// Whether a stored entry has moved to its group since the session's outstanding read was issued.
-    pub(crate) fn has_moved(&self, key: SessionKey, number: u64) -> bool {
-        let disk = self.sessions.get(key).and_then(|it| it.disk.as_ref());
-        disk.is_some_and(|disk| disk.is_removed(number))
     }
 }

@@ -9,16 +9,12 @@ use store_model::{
 use wire_message::{ClientId, Instant, Message, Qos};
 
 use crate::clients::Clients;
+use crate::clients::Sessions;
 use crate::key::{ConnectionKey, SessionKey};
+use crate::persistence::Persistence;
 use crate::persistence::Watermarks;
 
 impl Clients {
-    /// A session's ID in the store, or `None` if it is only in memory.
-    pub(crate) fn stored(&self, key: SessionKey) -> Option<Number> {
-        let session = self.sessions.get(key)?;
-        session.is_stored().then_some(session.number)
-    }
-
     /// Writes the record of a stored session.
     pub(crate) fn write_session(&mut self, key: SessionKey) {
         self.write_session_as(key, SessionKind::Client);
@@ -69,7 +65,7 @@ impl Clients {
     /// Writes a stored session's will, if it has one.
     pub(crate) fn write_will(&mut self, key: SessionKey, now: Instant) {
         let will = self.sessions.get(key).and_then(|session| session.will());
-        if let Some((session, will)) = self.stored(key).zip(will) {
+        if let Some((session, will)) = self.sessions.stored(key).zip(will) {
             let put = PutWill {
                 session,
                 message: Arc::new(will.message_at(now).to_message()),
@@ -77,55 +73,6 @@ impl Clients {
                 delay_s: will.delay_s(),
             };
             self.store.push(Operation::PutWill(Box::new(put)));
-        }
-    }
-
-    /// Writes a delayed message, if persistence is enabled.
-    pub(crate) fn write_delayed(
-        &mut self,
-        due: Instant,
-        message: &Arc<Message>,
-    ) -> Option<DelayedKey> {
-        if !self.store.journal().is_on() {
-            return None;
-        }
-        let due = Due::At(self.store.clock().at(due));
-        let number = self.store.journal_mut().take_number();
-        self.store.push(Operation::Delay {
-            number,
-            due,
-            message: Arc::clone(message),
-        });
-        Some(DelayedKey { due, number })
-    }
-
-    /// Writes a stored session's subscription, and whether its retained replay is unfinished.
-    pub(crate) fn write_subscription(
-        &mut self,
-        key: SessionKey,
-        filter: &str,
-        subscription: &shard_topics::Subscription,
-        owes_retained: bool,
-    ) {
-        let Some(session) = self.stored(key) else {
-            return;
-        };
-        let put = PutSubscription {
-            session,
-            filter: canonical_filter(filter).into(),
-            subscription: Subscription {
-                owes_retained,
-                ..to_record(subscription)
-            },
-        };
-        self.store.push(Operation::PutSubscription(Box::new(put)));
-    }
-
-    /// Deletes a stored session's subscription.
-    pub(crate) fn write_unsubscription(&mut self, key: SessionKey, filter: Box<str>) {
-        if let Some(session) = self.stored(key) {
-            let operation = Operation::DropSubscription { session, filter };
-            self.store.push(operation);
         }
     }
 
@@ -170,5 +117,43 @@ pub(crate) fn from_record(subscription: &Subscription, qos_max: Qos) -> shard_to
         exclusive: subscription.exclusive,
         persistent: true,
         identifier: subscription.identifier,
+    }
+}
+
+impl Sessions {
+    /// Writes a stored session's subscription, and whether its retained replay is unfinished.
+    pub(crate) fn write_subscription(
+        &self,
+        store: &mut Persistence,
+        key: SessionKey,
+        filter: &str,
+        subscription: &shard_topics::Subscription,
+        owes_retained: bool,
+    ) {
+        let Some(session) = self.stored(key) else {
+            return;
+        };
+        let put = PutSubscription {
+            session,
+            filter: canonical_filter(filter).into(),
+            subscription: Subscription {
+                owes_retained,
+                ..to_record(subscription)
+            },
+        };
+        store.push(Operation::PutSubscription(Box::new(put)));
+    }
+
+    /// Deletes a stored session's subscription.
+    pub(crate) fn write_unsubscription(
+        &self,
+        store: &mut Persistence,
+        key: SessionKey,
+        filter: Box<str>,
+    ) {
+        if let Some(session) = self.stored(key) {
+            let operation = Operation::DropSubscription { session, filter };
+            store.push(operation);
+        }
     }
 }

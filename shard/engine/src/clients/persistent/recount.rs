@@ -43,7 +43,7 @@ impl Clients {
             disk.is_measuring = false;
         }
         if let Some(delay) = self.store.recount_mut().fail(key.index()) {
-            self.schedule(now + delay, TimerId::Recount);
+            self.timers.schedule(now + delay, TimerId::Recount);
         }
     }
 }

@@ -160,7 +160,7 @@ impl Engine {
         }
         let (reply, waits) = (
             AdminReply::RetainedCopied(results),
-            self.clients.waits_written(),
+            self.clients.store.waits_written(),
         );
         self.clients.reply_when_durable(id, reply, waits, out);
         None

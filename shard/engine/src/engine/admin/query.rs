@@ -200,7 +200,7 @@ impl Engine {
         let Some(key) = self.clients.find(client) else {
             return false;
         };
-        if let Some(connection) = self.clients.connection_of(key) {
+        if let Some(connection) = self.clients.sessions.connection_of(key) {
             self.clients.authorizer.invalidate(Some(connection));
             self.force_recheck(key, now, out);
         }
@@ -212,7 +212,7 @@ impl Engine {
         let Some(key) = self.clients.find(client) else {
             return false;
         };
-        if let Some(connection) = self.clients.connection_of(key) {
+        if let Some(connection) = self.clients.sessions.connection_of(key) {
             self.disconnect(connection, ReasonCode::AdministrativeAction, now, out);
         }
         true
@@ -251,7 +251,7 @@ impl Engine {
         }
         self.clients.forget_disconnects(ids);
         self.clients
-            .answer_when_durable(request_id, self.clients.waits_written(), out);
+            .answer_when_durable(request_id, self.clients.store.waits_written(), out);
         None
     }
 
@@ -272,8 +272,11 @@ impl Engine {
                 .store
                 .push(Operation::DropDelayed { due, number });
             if number.partition().is_some() {
-                self.clients
-                    .answer_when_durable(request_id, self.clients.waits_written(), out);
+                self.clients.answer_when_durable(
+                    request_id,
+                    self.clients.store.waits_written(),
+                    out,
+                );
                 return None;
             }
         }
@@ -289,7 +292,9 @@ impl Engine {
                 self.info.clock,
             ));
         }
-        self.clients.queue_read(Reader::Admin(request_id), read);
+        self.clients
+            .store
+            .queue_read(Reader::Admin(request_id), read);
         None
     }
 
@@ -298,7 +303,7 @@ impl Engine {
         let clients = &mut self.clients;
         let Some(key) = clients
             .find(client)
-            .and_then(|it| clients.connection_of(it))
+            .and_then(|it| clients.sessions.connection_of(it))
         else {
             return AdminReply::Done(false);
         };

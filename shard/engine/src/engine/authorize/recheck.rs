@@ -16,10 +16,10 @@ use wire_mqtt::ReasonCode;
 use self::external::ExternalRecheck;
 use crate::access::{Access, AclRequest, Permission, Principal};
 use crate::clients::{Clients, Connection, Placeholders, TimerId};
-use crate::engine::events::text_as_indexed;
 use crate::interface::{ControlOutput, DeniedAction, DenyReason, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::routing::Router;
+use crate::routing::text_as_indexed;
 use crate::settings::ShardInfo;
 
 /// The re-authorization of sessions after the access policy has changed.
@@ -104,7 +104,7 @@ impl RecheckHandler<'_> {
                 version_at_start: self.clients.authorizer.policy().acl_version(),
                 rules_at_start: self.clients.authorizer.rules_version(),
             });
-            self.clients.schedule(now, TimerId::Recheck);
+            self.clients.timers.schedule(now, TimerId::Recheck);
             return;
         };
         // Start the new pass at the current position, so that frequent policy changes do not starve

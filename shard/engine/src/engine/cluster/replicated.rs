@@ -460,7 +460,9 @@ impl Engine {
             if state.unloading.is_none() {
                 state.stalls = state.store.sample_stalls(RETRY_INTERVAL_MS);
             }
-            self.clients.schedule(state.retry_at, TimerId::Cluster);
+            self.clients
+                .timers
+                .schedule(state.retry_at, TimerId::Cluster);
             if now >= state.ping_at {
                 let interval = state.settings.failover_timeout / PINGS_PER_TIMEOUT;
                 state.ping_at = now + interval.min(PING_INTERVAL);
@@ -504,7 +506,10 @@ impl Engine {
     pub(super) const fn action_buffers(&mut self) -> ActionBuffers<'_> {
         ActionBuffers {
             cluster: &mut self.cluster,
-            clients: &mut self.clients,
+            store: &mut self.clients.store,
+            counters: &mut self.clients.counters,
+            rules: &mut self.clients.rules,
+            here: self.clients.here,
         }
     }
 }

@@ -125,7 +125,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Option<SessionKey> {
         let session = self.clients.find(client)?;
-        let connection = self.clients.connection_of(session);
+        let connection = self.clients.sessions.connection_of(session);
         if clean_start {
             self.clients.signal(session, Signal::Discarded);
         } else if connection.is_some() {
@@ -304,7 +304,7 @@ impl Engine {
         let encoded = packet.encode_within(connect.version, limit, &mut out.bytes);
         if encoded.is_ok() {
             let length = index(out.bytes.len() - start);
-            let mut written = self.clients.waits_since(before);
+            let mut written = self.clients.store.waits_since(before);
             written.join(&self.clients.waits_ended(client));
             let waits = self.clients.if_strict(key, written);
             let connack = Waiting::Connack(length);

@@ -292,6 +292,7 @@ impl Engine {
     pub(crate) fn remove_session(&mut self, key: SessionKey, out: &mut Outputs) -> u64 {
         if self
             .clients
+            .sessions
             .stored(key)
             .is_some_and(|it| !self.group_backlog.keeps(it))
         {

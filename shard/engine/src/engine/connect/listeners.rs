@@ -73,7 +73,7 @@ impl Engine {
     /// disconnected in batches, and pending CONNECTs are refused.
     pub fn stop_listening(&mut self, listener: ListenerId, now: Instant) {
         if self.clients.listeners.start_drain(listener) {
-            self.clients.schedule(now, TimerId::ListenerDrain);
+            self.clients.timers.schedule(now, TimerId::ListenerDrain);
         }
     }
 
@@ -84,7 +84,7 @@ impl Engine {
                 let left = self.drain_listener_from(number, index, now, out);
                 *self.clients.listeners.drain_mut(number) = Some(left);
                 if left != Drain::Over {
-                    self.clients.schedule(now, TimerId::ListenerDrain);
+                    self.clients.timers.schedule(now, TimerId::ListenerDrain);
                 }
             }
         }

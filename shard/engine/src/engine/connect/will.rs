@@ -80,7 +80,7 @@ impl WillHandler<'_> {
     ) {
         let clients = &mut *self.clients;
         let effective = connect.will.as_ref().and_then(|will| {
-            let connection = clients.connection_of(key);
+            let connection = clients.sessions.connection_of(key);
             if connection.is_some_and(|it| clients.is_will_withheld(it)) {
                 return None;
             }
@@ -186,7 +186,7 @@ impl WillHandler<'_> {
             return record_of(will);
         };
         self.clients.store.journal_mut().begin();
-        let record = self.clients.write_delayed(now, message)?;
+        let record = self.clients.store.write_delayed(now, message)?;
         self.clients.store.push(Operation::DropWill { session });
         Some(record)
     }
@@ -223,7 +223,7 @@ impl Clients {
         self.cluster.end_will(session, &will);
         if let Some(DelayedKey { due, number }) = record_of(&will) {
             self.store.push(Operation::DropDelayed { due, number });
-        } else if let Some(session) = self.stored(key) {
+        } else if let Some(session) = self.sessions.stored(key) {
             self.store.push(Operation::DropWill { session });
         }
     }

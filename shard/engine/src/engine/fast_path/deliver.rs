@@ -125,7 +125,7 @@ impl Clients {
             receivers.for_each(|it| refused.extend(self.deliver_to(&it, &mut envelope, now, out)));
             self.end_message(&mut envelope);
         }
-        self.waits_since(before)
+        self.store.waits_since(before)
     }
 
     /// Delivers one publish.

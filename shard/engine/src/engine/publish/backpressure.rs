@@ -111,7 +111,7 @@ impl BackpressureHandler<'_> {
             let active = ActiveBlock { notice, deadline };
             self.clients.backpressure.blocks.insert(key, active);
             // Its acknowledgements may be stuck behind its own paused publish.
-            if let Some(connection) = self.clients.connection_of(key) {
+            if let Some(connection) = self.clients.sessions.connection_of(key) {
                 self.clients.resume(connection, Wait::Subscriber, out);
             }
         }

@@ -8,12 +8,12 @@ use store_model::{DelayedKey, UnixMillis};
 use wire_message::{Expiry, Instant, Message, MessageRef, TopicRef};
 
 use crate::admission::{Tenant, TenantLevel, TenantTable};
-use crate::clients::{Clients, TimerId};
+use crate::clients::{Tap, TimerId, Timers};
 use crate::limits::{DELAY_S_MAX, TIMERS_PER_TURN_MAX};
-use crate::persistence::Watermarks;
+use crate::persistence::{Persistence, Watermarks};
 use crate::rules::topic_limits::split_delayed;
 use crate::rules::{Origin, tenant_of};
-use crate::settings::ShardInfo;
+use crate::settings::{Settings, ShardInfo};
 
 /// The start of the topic of a delayed message.
 pub(super) const DELAY_PREFIX: &str = "$delayed/";
@@ -258,7 +258,10 @@ pub(super) struct Pass {
 /// Validates, stores and schedules delayed messages.
 pub(crate) struct DelayedHandler<'a> {
     pub(crate) delayed: &'a mut Delayed,
-    pub(crate) clients: &'a mut Clients,
+    pub(crate) store: &'a mut Persistence,
+    pub(crate) timers: &'a mut Timers,
+    pub(crate) rules: &'a Tap,
+    pub(crate) settings: &'a Settings,
     pub(crate) info: &'a ShardInfo,
 }
 
@@ -269,7 +272,7 @@ impl DelayedHandler<'_> {
         message: &MessageRef<'_>,
         now: Instant,
     ) -> Result<(Instant, Arc<Message>), DelayError> {
-        let (delay_s, topic) = split_delay(self.clients, message.topic, self.info.clock.at(now))?;
+        let (delay_s, topic) = split_delay(self.rules, message.topic, self.info.clock.at(now))?;
         let due = now + Duration::from_secs(delay_s);
         let lifetime = message.expiry.instant().map(|end| end.since(now));
         let expiry = lifetime.map_or(Expiry::NEVER, |lifetime| Expiry::at(due + lifetime));
@@ -290,9 +293,9 @@ impl DelayedHandler<'_> {
         if self.is_full() {
             return Err(DelayError::Full);
         }
-        let record = self.clients.write_delayed(due, &message);
+        let record = self.store.write_delayed(due, &message);
         self.schedule(due, message, record);
-        Ok(record.map_or(Watermarks::NONE, |_| self.clients.waits_written()))
+        Ok(record.map_or(Watermarks::NONE, |_| self.store.waits_written()))
     }
 
     /// Arms the timer for the messages that a pass has left.
@@ -312,7 +315,7 @@ impl DelayedHandler<'_> {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.delayed.len() >= self.clients.settings.delayed.messages_max as usize
+        self.delayed.len() >= self.settings.delayed.messages_max as usize
     }
 
     /// Schedules a message for `due`.
@@ -333,20 +336,20 @@ impl DelayedHandler<'_> {
 
     fn arm_delayed(&mut self, at: Instant) {
         if self.delayed.arm(at) {
-            self.clients.schedule(at, TimerId::Delayed);
+            self.timers.schedule(at, TimerId::Delayed);
         }
     }
 }
 
 /// The seconds from `now` and the topic in `$delayed/<seconds>/<topic>`. More than [`DELAY_S_MAX`] is a Unix time.
 pub(crate) fn split_delay<'t>(
-    clients: &Clients,
+    rules: &Tap,
     topic: TopicRef<'t>,
     now: UnixMillis,
 ) -> Result<(u64, TopicRef<'t>), DelayError> {
     let (delay_s, topic) = split_delayed(topic.as_str()).ok_or(DelayError::Topic)?;
     // The ACL has seen the topic behind one prefix only.
-    if clients.is_reserved(topic.as_str()) || topic.as_str().starts_with(DELAY_PREFIX) {
+    if rules.is_reserved(topic.as_str()) || topic.as_str().starts_with(DELAY_PREFIX) {
         return Err(DelayError::Topic);
     }
     if delay_s <= DELAY_S_MAX {

@@ -67,7 +67,7 @@ impl Engine {
                 if let Some(delivery) = released
                     && self.clients.write_release(number, &delivery, id)
                 {
-                    waits = self.clients.waits_written();
+                    waits = self.clients.store.waits_written();
                 }
                 ReasonCode::Success
             }
@@ -197,7 +197,7 @@ impl Engine {
         }
         let mut waits = Watermarks::NONE;
         if self.clients.close_exchange(session_key, ack.packet_id) {
-            let written = self.clients.waits_written();
+            let written = self.clients.store.waits_written();
             waits = self.clients.if_strict(key, written);
         }
         let Some((_, session)) = self.clients.session_of(key) else {

@@ -203,7 +203,7 @@ impl Engine {
         let clients = &self.clients;
         let group = self.router.index_mut().group_mut(id);
         let member = group.pick(&choice, |session| {
-            let session = clients.sessions.get(clients.session_key(session));
+            let session = clients.sessions.get(clients.sessions.session_key(session));
             session.map_or(0, |session| {
                 // A slow member has few messages in flight only because its window is small.
                 let held_back = session.queue.len().min(session.outbound.reserve());
@@ -284,7 +284,7 @@ impl Engine {
                 self.shed(session, Shedding::QueueLimit, now, out);
                 continue;
             }
-            let connection = self.clients.connection_of(session);
+            let connection = self.clients.sessions.connection_of(session);
             if let Some(connection) = connection {
                 self.disconnect(connection, ReasonCode::QuotaExceeded, now, out);
             }
@@ -313,7 +313,7 @@ impl Clients {
     ) {
         let by_session = || copies.chunk_by(|one, other| one.session == other.session);
         if stored {
-            let stored = by_session().filter(|it| self.stored(it[0].session).is_some());
+            let stored = by_session().filter(|it| self.sessions.stored(it[0].session).is_some());
             let receivers = stored.take(2).count();
             self.begin_message(receivers);
         }
@@ -419,7 +419,7 @@ impl Clients {
     }
 
     fn is_v3(&self, key: SessionKey) -> bool {
-        let connection = self.connection_of(key);
+        let connection = self.sessions.connection_of(key);
         let connection = connection.and_then(|key| self.connections.get(key));
         connection.is_some_and(|connection| connection.version != Version::V5)
     }

@@ -219,7 +219,7 @@ impl BacklogHandler<'_> {
         if self.clients.sessions.contains(key) {
             self.hold_entries(Holder::Session(key), groups);
         }
-        if let Some(disk) = self.clients.disk_of(key) {
+        if let Some(disk) = self.clients.sessions.disk_of(key) {
             disk.needs_search |= groups.iter().any(|it| it.begun > 0);
         }
     }
@@ -449,7 +449,7 @@ impl BacklogHandler<'_> {
     fn arm_timer(&mut self, due: Instant) {
         if self.group_backlog.timer.is_none_or(|armed| due < armed) {
             self.group_backlog.timer = Some(due);
-            self.clients.schedule(due, TimerId::GroupBacklog);
+            self.clients.timers.schedule(due, TimerId::GroupBacklog);
         }
     }
 }

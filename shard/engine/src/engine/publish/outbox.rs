@@ -146,7 +146,8 @@ impl OutboxWriter<'_> {
         if is_unordered || key.number.partition().is_none() {
             let mut publisher = StoredPublisher {
                 info: self.info,
-                clients: self.clients,
+                store: &mut self.clients.store,
+                timers: &mut self.clients.timers,
                 internal: self.internal,
             };
             return publisher.publish_stored(sent, key, scope);

@@ -174,10 +174,10 @@ impl Engine {
     ) -> Page {
         let session = match holder {
             Holder::Ended(session) => session,
-            Holder::Session(key) if self.clients.connection_of(key).is_some() => {
+            Holder::Session(key) if self.clients.sessions.connection_of(key).is_some() => {
                 return self.take_from_connected(request, key, now, out);
             }
-            Holder::Session(key) => match self.clients.stored(key) {
+            Holder::Session(key) => match self.clients.sessions.stored(key) {
                 Some(session) => session,
                 None => return self.take_from_memory(request.group, key),
             },
@@ -219,6 +219,7 @@ impl Engine {
             Page::Moved(items)
         } else if self
             .clients
+            .sessions
             .disk_of(key)
             .is_some_and(|it| it.is_reading_page)
         {

@@ -124,13 +124,13 @@ impl Engine {
         id: Option<PacketId>,
     ) -> Option<InternalKey> {
         let group = self.router.group_of(&delivery)?;
-        let entry = self.clients.take_entry(key, &delivery, id);
+        let entry = self.clients.sessions.take_entry(key, &delivery, id);
         Some(self.redispatch(delivery.into_message(), group, entry))
     }
 
     /// Offers the groups' messages of a session whose connection has ended. Call it before its queue is evicted.
     pub(crate) fn offer_pending(&mut self, key: SessionKey) {
-        if self.clients.stored(key).is_some() {
+        if self.clients.sessions.stored(key).is_some() {
             // Eviction would drop these messages of QoS 0.
             self.redispatch_queued(key, is_memory_only);
         }

@@ -145,7 +145,7 @@ impl Engine {
         if owner == self.info.shard {
             let before = self.clients.store.journal().operations();
             let stored = self.store_retained(&message, retaining, now, out);
-            let outcome = stored.map(|()| self.clients.waits_since(before));
+            let outcome = stored.map(|()| self.clients.store.waits_since(before));
             self.run_retained(key, run, outcome, out);
         } else {
             let id = self.rings.register(Request::Store(key, run));

@@ -91,7 +91,7 @@ impl Engine {
                         // The common single-shard case needs no copy of the route.
                         let before = self.clients.store.journal().operations();
                         let any = self.deliver_plain(envelope, &matches, false, now, out);
-                        Routed::Sent(any, self.clients.waits_since(before))
+                        Routed::Sent(any, self.clients.store.waits_since(before))
                     } else {
                         let route = route.clone();
                         self.send_on_route(envelope, &route, &matches, scope, now, out)
@@ -184,7 +184,7 @@ impl Engine {
                     _ => picked.collect(),
                 };
                 self.deliver_here(envelope, matches, mode, &picked, now, out);
-                waits.join(&self.clients.waits_since(before));
+                waits.join(&self.clients.store.waits_since(before));
                 continue;
             }
             let number = self.forward_packet(shard, envelope, mode, picked, out);

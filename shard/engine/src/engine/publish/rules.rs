@@ -82,7 +82,7 @@ impl Clients {
                 out.control(ControlOutput::Rule(report));
             }
         }
-        self.waits_since(before)
+        self.store.waits_since(before)
     }
 }
 
@@ -410,7 +410,7 @@ impl Engine {
                 self.clients.rules.state.has_event_job = false;
                 self.clients.rules.is_dirty = true;
             }
-            Requester::Internal(after) => self.clients.write_after(job.waits, after),
+            Requester::Internal(after) => self.clients.store.write_after(job.waits, after),
         }
     }
 }

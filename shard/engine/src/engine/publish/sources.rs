@@ -55,7 +55,8 @@ impl Engine {
             let author = is_tapped.then(|| {
                 Publisher::new(session.publisher, &EventClient::new(session, None).client())
             });
-            let item = self.publish_will_of(self.clients.stored(key), &will, retaining, now);
+            let item =
+                self.publish_will_of(self.clients.sessions.stored(key), &will, retaining, now);
             if let Some(author) = author {
                 self.internal.set_author(item, Arc::new(author));
             }

@@ -25,15 +25,6 @@ impl Connection {
 }
 
 impl Clients {
-    /// The watermarks of this shard's writes since the journal's operation count was `before`.
-    pub(crate) fn waits_since(&self, before: u64) -> Watermarks {
-        if self.store.journal().operations() == before {
-            Watermarks::NONE
-        } else {
-            self.waits_written()
-        }
-    }
-
     /// Returns `waits` under strict durability and expedites the local commit. Otherwise returns no
     /// watermarks.
     pub(crate) fn if_strict(&mut self, key: ConnectionKey, waits: Watermarks) -> Watermarks {
@@ -99,7 +90,7 @@ impl Clients {
         };
         let is_stored = connection
             .session
-            .is_some_and(|session| self.stored(session).is_some());
+            .is_some_and(|session| self.sessions.stored(session).is_some());
         let has_zero_id = connection.pending.as_ref().is_some_and(|it| it.has_zero_id);
         let start = out.bytes.len();
         let (version, limit) = (connection.version, connection.packet_bytes_max);
@@ -110,7 +101,7 @@ impl Clients {
             if !is_stored {
                 return self.sent(key, QueuedPacket::Bytes, start, out);
             }
-            let written = self.waits_written();
+            let written = self.store.waits_written();
             let waits = self.if_strict(key, written);
             let ack = QueuedPacket::SubscriptionAck(index(out.bytes.len() - start));
             self.enqueue_packet(key, waits, ack, start, out);

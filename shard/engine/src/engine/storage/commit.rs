@@ -175,7 +175,7 @@ impl Engine {
         let mut waits = self.clients.exchange_watermarks(key, id);
         if self.cluster.is_replicated() {
             let is_in_outbox =
-                self.clients.stored(key).is_some() && !self.clients.rules.is_active();
+                self.clients.sessions.stored(key).is_some() && !self.clients.rules.is_active();
             waits.join(&self.cluster.unconfirmed(is_in_outbox));
         }
         waits
@@ -184,9 +184,9 @@ impl Engine {
     /// Sends the CONNACK that has waited for the automatic subscriptions, once they are durable.
     pub(crate) fn release_connack(&mut self, key: ConnectionKey, now: Instant, out: &mut Outputs) {
         let session = self.clients.session_of(key).map(|(session, _)| session);
-        let is_stored = session.is_some_and(|it| self.clients.stored(it).is_some());
+        let is_stored = session.is_some_and(|it| self.clients.sessions.stored(it).is_some());
         let written = if is_stored {
-            self.clients.waits_written()
+            self.clients.store.waits_written()
         } else {
             Watermarks::NONE
         };
@@ -298,7 +298,7 @@ impl Engine {
             return None;
         }
         let (session, _) = self.clients.session_of(key)?;
-        self.clients.stored(session)?;
+        self.clients.sessions.stored(session)?;
         if self.clients.is_refused_by_store(key) {
             self.clients.counters.store_refused += 1;
             return Some(self.disconnect(key, ReasonCode::QuotaExceeded, now, out));
@@ -336,7 +336,8 @@ impl Engine {
     pub(crate) const fn stored_publisher(&mut self) -> StoredPublisher<'_> {
         StoredPublisher {
             info: &self.info,
-            clients: &mut self.clients,
+            store: &mut self.clients.store,
+            timers: &mut self.clients.timers,
             internal: &mut self.internal,
         }
     }

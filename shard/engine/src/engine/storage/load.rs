@@ -140,7 +140,7 @@ impl Engine {
         entries.extend(read_ahead);
         // Skip entries that have been redispatched.
         let mut flights = flights.unwrap_or_default();
-        let has_moved = |number: Number| self.clients.has_moved(key, number.0);
+        let has_moved = |number: Number| self.clients.sessions.has_moved(key, number.0);
         entries.retain(|entry| !has_moved(entry.number));
         flights.retain(|one| match one.flight.stage {
             FlightStage::Released => true,
@@ -191,7 +191,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let Some(disk) = self.clients.disk_of(key) else {
+        let Some(disk) = self.clients.sessions.disk_of(key) else {
             return;
         };
         if disk.generation != generation {

@@ -13,7 +13,7 @@ use store_model::{
 use wire_message::{Instant, Message, Qos};
 
 use super::load::READ_RETRY_DELAY;
-use crate::clients::{Clients, TimerId};
+use crate::clients::{TimerId, Timers};
 use crate::engine::publish::{InternalPublishes, Scope};
 use crate::interface::DedupTag;
 use crate::key::InternalKey;
@@ -31,7 +31,8 @@ pub(crate) struct InternalDedup {
 /// Publishes stored wills, delayed messages and redispatched messages.
 pub(crate) struct StoredPublisher<'a> {
     pub(crate) info: &'a ShardInfo,
-    pub(crate) clients: &'a mut Clients,
+    pub(crate) store: &'a mut Persistence,
+    pub(crate) timers: &'a mut Timers,
     pub(crate) internal: &'a mut InternalPublishes,
 }
 
@@ -68,13 +69,11 @@ impl StoredPublisher<'_> {
             // On a single shard, the deliveries cannot become durable before the message.
             return self.internal.make_ready(key);
         }
-        let written = self.clients.waits_written();
-        match self.clients.store.unmet(&written) {
-            Some(unmet) if !self.clients.store.journal().has_failed() => {
-                self.clients.store.journal_mut().request_sync();
-                self.clients
-                    .store
-                    .register(unmet, DurableWaiter::Internal(key));
+        let written = self.store.waits_written();
+        match self.store.unmet(&written) {
+            Some(unmet) if !self.store.journal().has_failed() => {
+                self.store.journal_mut().request_sync();
+                self.store.register(unmet, DurableWaiter::Internal(key));
             }
             Some(_) | None => self.internal.make_ready(key),
         }
@@ -83,7 +82,6 @@ impl StoredPublisher<'_> {
     /// Releases the deferred publishes after a store failure. Nothing can be stored twice then.
     pub(super) fn release_after_store_failure(&mut self) {
         for key in self
-            .clients
             .store
             .waiters_mut()
             .take_internal_publishes(self.info.shard)
@@ -96,7 +94,7 @@ impl StoredPublisher<'_> {
     pub(crate) fn read_dedup_records(&mut self, key: InternalKey) {
         if let Some(dedup) = self.internal.dedup(key) {
             let origin = dedup.number;
-            self.clients
+            self.store
                 .queue_read(Reader::Internal(key), Read::Receipts { origin });
         }
     }
@@ -105,7 +103,7 @@ impl StoredPublisher<'_> {
     pub(super) fn handle_dedup_records(&mut self, key: InternalKey, answer: Answer, now: Instant) {
         let Answer::Receipts(receipts) = answer else {
             // Retry the read. A recovered message is late already.
-            self.clients
+            self.timers
                 .schedule(now + READ_RETRY_DELAY, TimerId::Internal(key));
             return;
         };
@@ -118,9 +116,8 @@ impl StoredPublisher<'_> {
         dedup.receipts = own;
         match has_all.then(|| self.internal.take_delivered(key)).flatten() {
             Some((dedup, cleanup)) => {
-                let cleanup =
-                    dedup.with_dedup_cleanup(cleanup, &Watermarks::NONE, &self.clients.store);
-                self.clients.write_after(Watermarks::NONE, cleanup);
+                let cleanup = dedup.with_dedup_cleanup(cleanup, &Watermarks::NONE, self.store);
+                self.store.write_after(Watermarks::NONE, cleanup);
             }
             None => self.internal.make_ready(key),
         }

@@ -11,11 +11,11 @@ use wire_message::{FilterTarget, Instant, ShardId, TopicFilter};
 use crate::clients::{Origin, Session, UNARMED, expiry_reason, from_record};
 use crate::engine::Engine;
 use crate::engine::cluster::RetainedEvent;
-use crate::engine::subscribe::counts_as_wildcard;
 use crate::interface::{Interested, Outputs, Retaining, RingMessage};
 use crate::key::SessionKey;
 use crate::metrics::Discard;
 use crate::routing::Request;
+use crate::routing::counts_as_wildcard;
 
 /// A restored subscription, to pass to [`Engine::restore_for`] on the filter's owner.
 #[derive(Clone, Debug)]
@@ -211,7 +211,12 @@ impl Engine {
         if let Some(group) = subscribed.id.group() {
             self.backlog_handler().hold(key, group);
         }
-        let interested = Interested::new(target, mark, Presence::Offline, self.clients.stored(key));
+        let interested = Interested::new(
+            target,
+            mark,
+            Presence::Offline,
+            self.clients.sessions.stored(key),
+        );
         for owner in self.interest_handler().owners_of(&interested) {
             if owner == self.info.shard {
                 self.interest_handler().add_interest(&interested, owner);

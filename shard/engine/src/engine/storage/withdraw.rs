@@ -75,6 +75,7 @@ impl Engine {
             entry,
         });
         self.clients
+            .store
             .queue_read(reader, Read::Flights { session: number });
         None
     }
@@ -97,7 +98,7 @@ impl Engine {
             let reply = AdminReply::Withdrawn(outcome);
             out.control(ControlOutput::Reply { id: request, reply });
         };
-        let disk = self.clients.disk_of(key);
+        let disk = self.clients.sessions.disk_of(key);
         let Some(disk) = disk.filter(|it| it.is_reading_page && it.generation == state.generation)
         else {
             // The client has come or gone.
@@ -112,6 +113,7 @@ impl Engine {
                 let places = vec![entry];
                 return self
                     .clients
+                    .store
                     .queue_read(Reader::Withdrawal(state), Read::Entries { places });
             }
             refuse(WithdrawalOutcome::InFlight, out);
@@ -122,7 +124,13 @@ impl Engine {
                     refuse(WithdrawalOutcome::InFlight, out);
                 }
                 Some(it) => {
-                    self.clients.uncount_entry(key, it, false);
+                    self.clients.sessions.uncount_entry(
+                        key,
+                        it,
+                        false,
+                        &mut self.clients.store,
+                        &mut self.clients.queued,
+                    );
                     self.clients.store.journal_mut().begin();
                     self.clients.store.push(Operation::Remove(it.place()));
                     self.confirm_withdrawal(request, key, &it.message, it.queued.qos, out);
@@ -134,11 +142,15 @@ impl Engine {
         if after.is_some() {
             // Entries that arrived meanwhile and sort before the cursor will not be read again.
             self.add_page(key, &[], &mut BTreeSet::new(), after, None);
-        } else if let Some(disk) = self.clients.disk_of(key) {
+        } else if let Some(disk) = self.clients.sessions.disk_of(key) {
             disk.cancel_page_read();
         }
-        self.clients.free_empty_stored_state(key);
-        if self.clients.connection_of(key).is_some() {
+        self.clients.sessions.free_empty_stored_state(
+            key,
+            &mut self.clients.store,
+            &mut self.clients.queued,
+        );
+        if self.clients.sessions.connection_of(key).is_some() {
             self.clients.prefetch_page(key);
             self.pump(key, now, out);
         }
@@ -158,7 +170,7 @@ impl Engine {
         self.clients.backpressure.recheck(key);
         self.publish_receipt(key, message, Receipt::Withdrawn);
         let reply = AdminReply::Withdrawn(WithdrawalOutcome::Removed);
-        let waits = self.clients.waits_written();
+        let waits = self.clients.store.waits_written();
         self.clients.reply_when_durable(request, reply, waits, out);
     }
 }

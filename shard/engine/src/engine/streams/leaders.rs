@@ -297,7 +297,7 @@ impl Engine {
                 .outbox_writer()
                 .dead_letter_to_outbox(partition, &message);
         }
-        let key = self.clients.write_delayed(self.clients.now, &message);
+        let key = self.clients.store.write_delayed(self.clients.now, &message);
         let removal = key.map(|it| Operation::DropDelayed {
             due: it.due,
             number: it.number,

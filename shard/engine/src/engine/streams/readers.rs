@@ -94,7 +94,7 @@ impl Engine {
             return Vec::new();
         };
         let streams = &self.clients.streams;
-        let ids = self.clients.groups_of(key).into_iter();
+        let ids = self.clients.sessions.groups_of(key).into_iter();
         ids.filter_map(|id| {
             let target @ FilterTarget::Shared(group, filter) = self.router.index().target(id)
             else {
@@ -112,7 +112,7 @@ impl Engine {
 
     /// Stops the readers of a session whose connection has ended.
     pub(crate) fn stop_readers(&mut self, key: SessionKey) {
-        for id in self.clients.groups_of(key) {
+        for id in self.clients.sessions.groups_of(key) {
             self.stop_reader(key, id);
         }
         for id in self.clients.streams.readers.draining_of(key) {
@@ -181,7 +181,7 @@ impl Engine {
             let has_source = self.clients.streams.catalog.source(target).is_some();
             let members = self.router.index().group(group).members().iter();
             let changed = members.filter_map(|member| {
-                let key = self.clients.session_key(member.session);
+                let key = self.clients.sessions.session_key(member.session);
                 let mark = self.clients.sessions.get(key)?.mark;
                 let presence = if member.online {
                     Presence::Online
@@ -191,7 +191,7 @@ impl Engine {
                 (self.clients.streams.readers.contains((key, id)) != has_source).then(|| {
                     (
                         key,
-                        Interested::new(target, mark, presence, self.clients.stored(key)),
+                        Interested::new(target, mark, presence, self.clients.sessions.stored(key)),
                     )
                 })
             });
@@ -261,7 +261,9 @@ impl Engine {
                 self.stop_draining(session, id);
             }
             if let Some((subscribe, _)) = suback {
-                if !is_resolved && let Some(connection) = self.clients.connection_of(session) {
+                if !is_resolved
+                    && let Some(connection) = self.clients.sessions.connection_of(session)
+                {
                     self.disconnect_because(
                         connection,
                         ReasonCode::ServerBusy,

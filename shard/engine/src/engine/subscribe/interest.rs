@@ -23,26 +23,6 @@ pub(crate) enum Owners {
 }
 
 impl Interested {
-    /// The interest that a subscription registers with the owners of its filter. `session` is its number, if it is stored.
-    pub(crate) fn new(
-        target: FilterTarget<'_>,
-        mark: Mark,
-        presence: Presence,
-        session: Option<Number>,
-    ) -> Self {
-        let options = match target {
-            FilterTarget::Shared(group, _) => {
-                InterestOptions::Member(group.as_str().into(), presence, mark)
-            }
-            FilterTarget::Exclusive(_) | FilterTarget::Plain(_) => InterestOptions::Plain(mark),
-        };
-        Self {
-            filter: target.filter().to_owned(),
-            options,
-            partition: session.and_then(Number::partition),
-        }
-    }
-
     /// Registers the filter as a non-shared subscription.
     fn add_plain(&self, interest: &mut Interest, shard: ShardId, mark: Mark) {
         interest.add(self.filter.as_ref(), shard, mark);

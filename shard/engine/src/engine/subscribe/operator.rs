@@ -30,7 +30,7 @@ impl Engine {
             text: &request.filter,
             subscription: request.subscription,
         };
-        if let Some(connection) = self.clients.connection_of(key) {
+        if let Some(connection) = self.clients.sessions.connection_of(key) {
             let code = self.subscribe_for_operator(connection, key, requested, now, out);
             return Some(AdminReply::Subscribed(Some(code)));
         }
@@ -63,11 +63,11 @@ impl Engine {
             Err(_) => ReasonCode::TopicFilterInvalid,
             Ok(target) => self.unsubscribe(key, target, UserProperties::default(), out),
         }));
-        if self.clients.connection_of(key).is_some() {
+        if self.clients.sessions.connection_of(key).is_some() {
             return Some(reply);
         }
         self.clients
-            .reply_when_durable(id, reply, self.clients.waits_since(before), out);
+            .reply_when_durable(id, reply, self.clients.store.waits_since(before), out);
         None
     }
 
@@ -116,7 +116,7 @@ impl Engine {
             AdminReply::Subscribed(progress.items.first().map(|it| it.code))
         };
         self.clients
-            .reply_when_durable(id, reply, self.clients.waits_written(), out);
+            .reply_when_durable(id, reply, self.clients.store.waits_written(), out);
     }
 
     /// Registers all filters in this turn, so that no client resumes the session with a part of them, or without their ACL check.
@@ -128,7 +128,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> SubscribeKey {
         self.broadcast_handler().catch_up(session, out);
-        let (started, is_stored) = (items.len(), self.clients.stored(session).is_some());
+        let (started, is_stored) = (items.len(), self.clients.sessions.stored(session).is_some());
         let key = self.subscribing.insert(Progress {
             connection: None,
             session,

@@ -5,9 +5,9 @@ use store_model::{Number, Operation, PutSubscription, StreamPosition};
 
 use super::target;
 use crate::clients::{Clients, to_record};
-use crate::engine::events::{text_as_indexed, text_of};
 use crate::key::SessionKey;
 use crate::routing::Router;
+use crate::routing::{text_as_indexed, text_of};
 
 /// Rewrites the stored records of existing subscriptions.
 pub(crate) struct RecordHandler<'a> {
@@ -59,7 +59,7 @@ impl RecordHandler<'_> {
         position: StreamPosition,
     ) -> Option<()> {
         let put = PutSubscription {
-            session: self.clients.stored(key)?,
+            session: self.clients.sessions.stored(key)?,
             filter: text_of(self.router.index().target(id)).into(),
             subscription: store_model::Subscription {
                 position: Some(position),

@@ -10,12 +10,12 @@ use crate::access::AclRequest;
 use crate::admission::{TenantPermit, TenantTotal};
 use crate::clients::{Clients, Wait, is_session_state, limit};
 use crate::engine::Engine;
-use crate::engine::events::{is_system, text_as_indexed};
 use crate::interface::{
     ControlOutput, DeniedAction, DenyReason, Interested, MemoryPressure, Outputs,
 };
 use crate::key::{ConnectionKey, SessionKey, SubscribeKey};
 use crate::routing::Request;
+use crate::routing::{is_system, text_as_indexed};
 
 impl Engine {
     /// Handles the result of an exclusive claim.
@@ -63,7 +63,7 @@ impl Engine {
         };
         let (session_key, item) = (progress.session, &progress.items[position]);
         let (text, mut subscription) = (item.text.clone(), item.subscription);
-        subscription.persistent = self.clients.stored(session_key).is_some();
+        subscription.persistent = self.clients.sessions.stored(session_key).is_some();
         let target = target(&text);
         let index = SessionIndex(session_key.index());
         let limit = self.clients.reached_subscription_limit(session_key, target);
@@ -95,8 +95,13 @@ impl Engine {
             && !matches!(progress.reply, Reply::Copy(..));
         self.clients.store.journal_mut().begin();
         let owes = wants_retained && is_session_state(&subscription);
-        self.clients
-            .write_subscription(session_key, &text, &subscription, owes);
+        self.clients.sessions.write_subscription(
+            &mut self.clients.store,
+            session_key,
+            &text,
+            &subscription,
+            owes,
+        );
         let Some(session) = self.clients.sessions.get_mut(session_key) else {
             return;
         };
@@ -116,7 +121,7 @@ impl Engine {
                 target,
                 mark,
                 super::presence(online),
-                self.clients.stored(session_key),
+                self.clients.sessions.stored(session_key),
             );
             self.announce_item((key, position), subscribed.id, &interested, out);
             self.count_subscription(target, subscribed.id, out);
@@ -181,7 +186,9 @@ impl Engine {
         }
         let filter = target.filter();
         let text = text_as_indexed(FilterTarget::Plain(filter), former);
-        self.clients.write_unsubscription(key, text.into());
+        self.clients
+            .sessions
+            .write_unsubscription(&mut self.clients.store, key, text.into());
         if former.exclusive {
             self.interest_handler().release_exclusive(
                 filter.to_owned(),
@@ -364,7 +371,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> bool {
         let (Some(number), Some(state)) = (
-            self.clients.stored(session),
+            self.clients.sessions.stored(session),
             self.clients.sessions.get_mut(session),
         ) else {
             return false;

@@ -322,7 +322,7 @@ impl Engine {
     pub(crate) fn arm_retained_sweep(&mut self, now: Instant) {
         let at = now + self.clients.settings.retained.sweep_interval;
         self.retained.sweep_at = at;
-        self.clients.schedule(at, TimerId::Retained);
+        self.clients.timers.schedule(at, TimerId::Retained);
     }
 
     /// Removes expired retained messages, within a budget.
@@ -349,7 +349,7 @@ impl Engine {
         } else {
             // The budget is spent: continue in the next turn.
             let next = now + Duration::from_nanos(1);
-            self.clients.schedule(next, TimerId::Retained);
+            self.clients.timers.schedule(next, TimerId::Retained);
         }
     }
 

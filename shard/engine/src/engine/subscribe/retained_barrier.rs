@@ -72,7 +72,7 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Option<()> {
-        let replay = self.clients.front_replay(key)?;
+        let replay = self.clients.sessions.front_replay(key)?;
         let latest = replay.chunk.iter().map(|it| it.received_at()).max()?;
         for shard in replay.unpassed.iter() {
             if latest < self.retained_barrier.routed_until[shard.index()] {
@@ -131,7 +131,7 @@ impl Engine {
     ) {
         let since = unrouted.publishers.values().copied();
         self.retained_barrier.routed_until[from.index()] = since.fold(unrouted.at, Instant::min);
-        if let Some(replay) = self.clients.front_replay(key) {
+        if let Some(replay) = self.clients.sessions.front_replay(key) {
             replay.pass_barrier(from, unrouted, now);
         }
     }

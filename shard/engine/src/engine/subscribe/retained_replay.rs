@@ -12,10 +12,10 @@ use shard_topics::{Subscription, SubscriptionId, TopicKey};
 use wire_message::{Instant, Message, Qos, ShardId, ShardSet, TopicFilter, TopicRef};
 
 use crate::clients::{BACKOFF_MIN, Clients, RetainedReplay, is_session_state};
-use crate::engine::events::text_as_indexed;
 use crate::interface::{Outputs, RetainedChunk, RetainedQuery, RingMessage};
 use crate::key::SessionKey;
 use crate::limits::SUPERSEDED_MAX;
+use crate::routing::text_as_indexed;
 use crate::routing::{Request, Rings, Router};
 use crate::settings::ShardInfo;
 
@@ -93,8 +93,13 @@ impl ReplayHandler<'_> {
         }
         if let Some(replay) = replay.filter(|replay| replay.is_marked_pending) {
             let text = text_as_indexed(self.router.index().target(replay.id), &replay.subscription);
-            self.clients
-                .write_subscription(key, &text, &replay.subscription, false);
+            self.clients.sessions.write_subscription(
+                &mut self.clients.store,
+                key,
+                &text,
+                &replay.subscription,
+                false,
+            );
         }
     }
 
@@ -153,6 +158,7 @@ impl ReplayHandler<'_> {
     pub(super) fn end_if_finished(&mut self, key: SessionKey) {
         if self
             .clients
+            .sessions
             .front_replay(key)
             .is_some_and(|it| it.is_finished())
         {
@@ -168,7 +174,7 @@ impl ReplayHandler<'_> {
         now: Instant,
     ) {
         let shards = self.all_shards();
-        let Some(replay) = self.clients.front_replay(key) else {
+        let Some(replay) = self.clients.sessions.front_replay(key) else {
             return;
         };
         replay.is_fetching = false;
@@ -211,7 +217,7 @@ impl ReplayHandler<'_> {
         }) {
             return false;
         }
-        let Some(replay) = self.clients.front_replay(key) else {
+        let Some(replay) = self.clients.sessions.front_replay(key) else {
             return false;
         };
         let granted = replay.subscription.qos;
@@ -236,7 +242,7 @@ impl ReplayHandler<'_> {
         {
             return false;
         }
-        if let Some(replay) = self.clients.front_replay(key) {
+        if let Some(replay) = self.clients.sessions.front_replay(key) {
             replay.chunk.pop_front();
         }
         if !is_wanted {

@@ -7,12 +7,11 @@ use wire_mqtt::{
     Packet, ReasonCode, ReasonCodes, ReasonProperties, Unsuback, Unsubscribe, UserProperties,
 };
 
-use crate::clients::Clients;
 use crate::engine::Engine;
-use crate::engine::events::{is_system, text_as_indexed};
 use crate::engine::receive::Step;
 use crate::interface::{Interested, Outputs, Violation};
 use crate::key::{ConnectionKey, SessionKey};
+use crate::routing::{is_system, text_as_indexed};
 use crate::settings::RewriteAction;
 
 impl Engine {
@@ -94,7 +93,9 @@ impl Engine {
         // With or without `$exclusive/`, a filter names the same subscription. Its record has the spelling of the SUBSCRIBE.
         if let Some(subscription) = self.router.subscription(id, key) {
             let text = text_as_indexed(self.router.index().target(id), &subscription);
-            self.clients.write_unsubscription(key, text.into());
+            self.clients
+                .sessions
+                .write_unsubscription(&mut self.clients.store, key, text.into());
         }
         if let Some(group) = id.group() {
             self.leave_group(key, group);
@@ -136,7 +137,7 @@ impl Engine {
         if let Some(interested) = self.take_subscription(key, id, mark, out)
             && let Some(interested) = self
                 .cluster
-                .defer_withdrawal(self.clients.stored(key), interested)
+                .defer_withdrawal(self.clients.sessions.stored(key), interested)
         {
             self.interest_handler().withdraw(&interested, out);
         }
@@ -154,7 +155,7 @@ impl Engine {
         let presence = super::presence(self.router.is_online_member(id, key));
         let target = self.router.index().target(id);
         let is_wildcard = super::counts_as_wildcard(target);
-        let interested = Interested::new(target, mark, presence, self.clients.stored(key));
+        let interested = Interested::new(target, mark, presence, self.clients.sessions.stored(key));
         let is_denied = self.clients.filtered.is_denied(key, id);
         if let Some(denied) = self.clients.filtered.denied_mut(key) {
             denied.untrack(id, target.filter());
@@ -180,7 +181,7 @@ impl Engine {
 
     /// Marks a session as online or offline in its shared subscriptions. A denied member stays offline.
     pub(crate) fn set_group_presence(&mut self, key: SessionKey, online: bool, out: &mut Outputs) {
-        for id in self.clients.groups_of(key) {
+        for id in self.clients.sessions.groups_of(key) {
             let is_allowed = !self.clients.filtered.is_denied(key, id);
             self.set_member_presence(key, id, online && is_allowed, out);
         }
@@ -209,22 +210,12 @@ impl Engine {
                 self.router.index().target(id),
                 mark,
                 super::presence(online),
-                self.clients.stored(key),
+                self.clients.sessions.stored(key),
             );
             self.interest_handler().send_presence(&interested, out);
         }
         if online {
             self.backlog_handler().pull(group);
         }
-    }
-}
-
-impl Clients {
-    /// The shared subscriptions of a session.
-    pub(crate) fn groups_of(&self, key: SessionKey) -> Vec<SubscriptionId> {
-        let session = self.sessions.get(key).into_iter();
-        let ids = session.flat_map(|session| session.subscriptions.as_slice());
-        let ids = ids.map(|bits| SubscriptionId::from_bits(*bits));
-        ids.filter(|id| id.group().is_some()).collect()
     }
 }

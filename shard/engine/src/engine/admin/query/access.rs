@@ -5,9 +5,9 @@ use shard_topics::SubscriptionId;
 use super::{LOOKUP_COST, PageBuilder, QueryHandler};
 use crate::access::AclRequest;
 use crate::clients::Placeholders;
-use crate::engine::events::text_as_indexed;
 use crate::interface::{AccessView, ListCursor, ListPage, OwnedPrincipal, PageRequest};
 use crate::key::SessionKey;
+use crate::routing::text_as_indexed;
 
 impl QueryHandler<'_> {
     /// Lists connected clients. A request for one client gets only its first page.

@@ -38,12 +38,12 @@ impl QueryHandler<'_> {
                 clients.check_topic(topic)?;
                 let action = RewriteAction::Publish;
                 let named = rewrite_and_mount(&settings.rewrite, &mount, topic, action, identity);
-                if clients.is_reserved(&named) {
+                if clients.rules.is_reserved(&named) {
                     return Err(ReasonCode::NotAuthorized);
                 }
                 let effective = TopicRef::new(&named).map_err(|_| ReasonCode::TopicNameInvalid)?;
                 if settings.delayed.enabled && named.starts_with("$delayed/") {
-                    split_delay(clients, effective, now)
+                    split_delay(&clients.rules, effective, now)
                         .map_err(|_| ReasonCode::TopicNameInvalid)?;
                 }
                 let (topic, qos, retain) = (for_acl(&named), *qos, *retain);

@@ -35,7 +35,7 @@ impl QueryHandler<'_> {
         Some(MessagesPage {
             rows,
             has_more,
-            stored: self.clients.stored(key),
+            stored: self.clients.sessions.stored(key),
             is_paged: is_unloaded || (!request.are_sent && disk.is_some_and(|disk| disk.more)),
             after: disk.and_then(|disk| disk.after()),
         })

@@ -5,9 +5,9 @@ use wire_message::FilterTarget;
 
 use super::{LOOKUP_COST, PageBuilder, QueryHandler, SCAN_COST};
 use crate::clients::Session;
-use crate::engine::events::text_as_indexed;
 use crate::interface::{ListCursor, ListPage, PageRequest, SubscriptionFilter, SubscriptionView};
 use crate::limits::ADMIN_WORK_MAX;
+use crate::routing::text_as_indexed;
 
 /// Cost of visiting a subscription, whose filter text must be rebuilt.
 const SUBSCRIPTION_COST: usize = 2 * LOOKUP_COST;

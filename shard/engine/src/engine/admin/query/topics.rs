@@ -5,8 +5,8 @@ use shard_topics::SubscriptionId;
 use wire_message::FilterTarget;
 
 use super::{LOOKUP_COST, PageBuilder, QueryHandler};
-use crate::engine::events::text_of;
 use crate::interface::{ListCursor, ListPage, PageRequest};
+use crate::routing::text_of;
 
 impl QueryHandler<'_> {
     /// Lists this shard's subscribed filters, including mount points and `$share/<group>/`

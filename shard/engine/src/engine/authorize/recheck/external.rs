@@ -256,7 +256,7 @@ impl RecheckHandler<'_> {
     fn arm_external_recheck(&mut self, at: Instant) {
         if at < self.recheck.external.armed {
             self.recheck.external.armed = at;
-            self.clients.schedule(at, TimerId::ExternalRecheck);
+            self.clients.timers.schedule(at, TimerId::ExternalRecheck);
         }
     }
 }

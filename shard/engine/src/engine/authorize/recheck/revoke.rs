@@ -23,7 +23,7 @@ impl Engine {
             visited += 1 + session.map_or(0, |session| session.subscriptions.as_slice().len());
             self.recheck_session(key, since, now, out);
         }
-        self.clients.schedule(now, TimerId::Recheck);
+        self.clients.timers.schedule(now, TimerId::Recheck);
     }
 
     /// Rechecks the sessions of these client IDs, in all tenants, without waiting for the pass to reach them.

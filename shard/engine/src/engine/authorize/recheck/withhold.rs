@@ -72,7 +72,7 @@ impl Engine {
     /// Makes a disconnecting client's denied members ordinary offline ones. Its next connection is authorized anew.
     #[cold]
     pub(crate) fn rejoin_groups(&mut self, key: SessionKey, out: &mut Outputs) {
-        for id in self.clients.groups_of(key) {
+        for id in self.clients.sessions.groups_of(key) {
             if self.clients.filtered.is_denied(key, id) {
                 self.rejoin_group(key, id, out);
             }
@@ -90,7 +90,10 @@ impl Engine {
     fn member_interest(&self, key: SessionKey, id: SubscriptionId) -> Option<Interested> {
         let is_member = id.group().is_some() && !self.clients.streams.readers.contains((key, id));
         let session = self.clients.sessions.get(key).filter(|_| is_member)?;
-        let (target, stored) = (self.router.index().target(id), self.clients.stored(key));
+        let (target, stored) = (
+            self.router.index().target(id),
+            self.clients.sessions.stored(key),
+        );
         Some(Interested::new(
             target,
             session.mark,

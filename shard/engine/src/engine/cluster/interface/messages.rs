@@ -89,7 +89,7 @@ impl Engine {
     ) -> bool {
         if self.cluster.is_replicated()
             && qos == Qos::ExactlyOnce
-            && self.clients.stored(session).is_some()
+            && self.clients.sessions.stored(session).is_some()
             && self.clients.is_strict(key)
             && let Some(unmet) = self.clients.store.unmet(retained)
         {

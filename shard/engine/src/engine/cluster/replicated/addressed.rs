@@ -288,7 +288,7 @@ impl Engine {
         if session.is_some_and(|it| it.number.partition().is_some()) {
             // Committed in the same log entry as its packet ID. The connection ends if the entry is abandoned.
             self.accept_delayed(partition, due, message, now, out);
-            return Ok(self.clients.waits_written());
+            return Ok(self.clients.store.waits_written());
         }
         // A rule's acknowledged output cannot be refused any more. Its input waits for it, which bounds it.
         let (is_acknowledged, has_client) = (message.qos() != Qos::AtMostOnce, session.is_some());

@@ -13,10 +13,11 @@ use wire_message::{
     Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, ShardId, TopicRef,
 };
 
-use crate::clients::Clients;
+use crate::clients::Tap;
 use crate::engine::cluster::Cluster;
 use crate::interface::Outputs;
-use crate::metrics::Discard;
+use crate::metrics::{Counters, Discard};
+use crate::persistence::Persistence;
 
 pub(super) use self::levels::Levels;
 pub(super) use self::terms::Terms;
@@ -26,7 +27,10 @@ const TOPIC: &str = "$buffer";
 /// Stores and removes the buffer entries of the partitions that this shard leads, and applies backpressure to rules.
 pub(crate) struct ActionBuffers<'a> {
     pub(super) cluster: &'a mut Cluster,
-    pub(super) clients: &'a mut Clients,
+    pub(super) store: &'a mut Persistence,
+    pub(super) counters: &'a mut Counters,
+    pub(super) rules: &'a mut Tap,
+    pub(super) here: ShardId,
 }
 
 impl ActionBuffers<'_> {
@@ -44,13 +48,13 @@ impl ActionBuffers<'_> {
     }
 
     fn discard_undecodable(&mut self) {
-        self.clients.counters.messages_dropped += 1;
-        self.clients.counters.discard(Discard::Undecodable, 1, "");
+        self.counters.messages_dropped += 1;
+        self.counters.discard(Discard::Undecodable, 1, "");
     }
 
     /// Appends an entry to its buffer in a loaded partition.
     pub(super) fn store_entry(&mut self, partition: PartitionId, append: Append) {
-        let journal = self.clients.store.journal_mut();
+        let journal = self.store.journal_mut();
         self.cluster
             .replication()
             .buffer_terms
@@ -62,16 +66,14 @@ impl ActionBuffers<'_> {
         for (term, release) in releases {
             let state = self.cluster.replicated.as_ref();
             if state.is_none_or(|it| it.buffer_terms.is_current(term)) {
-                self.clients
-                    .store
-                    .push(Operation::Release(Box::new(release)));
+                self.store.push(Operation::Release(Box::new(release)));
             }
         }
     }
 
     /// Reports newly committed entries to the control plane.
     pub(super) fn report_entries(&mut self, out: &mut Outputs) {
-        let committed = Sequence(self.clients.store.journal().durable_through());
+        let committed = Sequence(self.store.journal().durable_through());
         self.cluster
             .replication()
             .buffer_terms
@@ -83,14 +85,14 @@ impl ActionBuffers<'_> {
         let is_behind = !self.cluster.has_room_for_addressed();
         let state = self.cluster.replication();
         let is_growing = !state.producer.can_hold_spare() && !state.reaches_all();
-        let runner = &mut self.clients.rules.state.runner;
+        let runner = &mut self.rules.state.runner;
         runner.set_cluster_state(state.settings.partitions, is_behind, is_growing);
     }
 
     /// Exchanges the buffers' fill levels with the other nodes. Only shard 0 does this.
     pub(super) fn exchange_levels(&mut self) {
-        let (state, rules) = (self.cluster.replication(), &self.clients.rules.state.set);
-        if self.clients.here == ShardId(0)
+        let (state, rules) = (self.cluster.replication(), &self.rules.state.set);
+        if self.here == ShardId(0)
             && let Some(map) = state.store.map()
         {
             state

@@ -86,7 +86,8 @@ impl Replicated {
         let is_late = !is_request;
         let is_ending = is_request && clients.store.ending(client) > 0;
         if is_ending || session.is_some_and(|key| clients.cluster.claim_number(key).is_none()) {
-            let is_online = session.is_some_and(|key| clients.connection_of(key).is_some());
+            let is_online =
+                session.is_some_and(|key| clients.sessions.connection_of(key).is_some());
             let answer = if is_late && is_online {
                 ClaimMessage::Superseded
             } else {

@@ -25,7 +25,8 @@ impl Replicated {
         message: &MessageRef<'_>,
         clients: &Clients,
     ) -> bool {
-        let is_for_outbox = message.qos == Qos::ExactlyOnce && clients.stored(session).is_some();
+        let is_for_outbox =
+            message.qos == Qos::ExactlyOnce && clients.sessions.stored(session).is_some();
         is_for_outbox && clients.store.journal().holds_publishers()
             || !self.outbox.admit(message.publisher, is_for_outbox)
     }
@@ -82,7 +83,7 @@ impl OutboxWriter<'_> {
         envelope: &mut Envelope<'_>,
     ) -> Option<Watermarks> {
         let id = packet_id.filter(|_| envelope.message().qos == Qos::ExactlyOnce)?;
-        let number = self.clients.stored(key)?;
+        let number = self.clients.sessions.stored(key)?;
         let receipt = Operation::PutReceipt {
             origin: Origin { number, packet_id },
             part: Home::ALL,
@@ -94,7 +95,7 @@ impl OutboxWriter<'_> {
             envelope.owned(),
             Some(receipt),
         );
-        let waits = self.clients.waits_written();
+        let waits = self.clients.store.waits_written();
         let exchange = InboundQos2 {
             waits: waits.clone(),
             parts: vec![Home::ALL],

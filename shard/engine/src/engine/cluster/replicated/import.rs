@@ -20,10 +20,10 @@ use wire_mqtt::UserProperties;
 
 use super::limits::IMPORT_CHUNKS_MAX;
 use crate::engine::Engine;
-use crate::engine::events::text_as_indexed;
 use crate::engine::publish::split_header;
 use crate::interface::{AdminReply, ControlOutput, ControlRequestId, Outputs};
 use crate::key::SessionKey;
+use crate::routing::text_as_indexed;
 
 /// The chunks that await the commit of a journal batch.
 #[derive(Debug, Default)]

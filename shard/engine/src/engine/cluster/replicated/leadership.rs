@@ -277,7 +277,7 @@ impl Engine {
     }
 
     pub(super) fn disconnect_hosted(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        if let Some(connection) = self.clients.connection_of(key) {
+        if let Some(connection) = self.clients.sessions.connection_of(key) {
             let evacuation = self
                 .clients
                 .cluster

@@ -199,7 +199,7 @@ impl Engine {
                     .replication()
                     .attach_claim(session, client, &mut self.clients);
             }
-            Some(partition) if self.clients.stored(session).is_none() => {
+            Some(partition) if self.clients.sessions.stored(session).is_none() => {
                 // A write without effect. CONNACK waits for its commit, so a deposed leader cannot deny that there is a session.
                 let session = Number(0).in_partition(partition.0);
                 self.clients.store.push(Operation::DropWill { session });

@@ -128,12 +128,12 @@ impl Engine {
 
     /// The replicas drop whatever this writes.
     fn unload_session(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
-        if self.clients.stored(key).is_some() {
+        if self.clients.sessions.stored(key).is_some() {
             // The next leader publishes it.
             self.clients.discard_will(key);
         }
         self.disconnect_hosted(key, now, out);
-        if self.clients.stored(key).is_some() {
+        if self.clients.sessions.stored(key).is_some() {
             self.clients.counters.session_moved_out += 1;
             self.remove_session(key, out);
         } else if self.clients.sessions.contains(key) {

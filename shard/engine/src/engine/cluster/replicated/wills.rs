@@ -82,7 +82,8 @@ pub(crate) struct ReplicatedWills<'a> {
 impl ReplicatedWills<'_> {
     /// The cluster has ended a stored session's connection, so its will waits for the device to return.
     pub(crate) fn begin_grace(&mut self, key: SessionKey) {
-        let (Some(state), Some(_)) = (&self.cluster.replicated, self.clients.stored(key)) else {
+        let (Some(state), Some(_)) = (&self.cluster.replicated, self.clients.sessions.stored(key))
+        else {
             return;
         };
         if let Some(will) = self
@@ -347,7 +348,7 @@ impl ReplicatedWills<'_> {
         let holder = self.cluster.replication().claims.number_of(id.client);
         let session = self.clients.find(client.as_str());
         let is_replaced = holder.is_some_and(|it| it.0 != id.number)
-            || session.is_some_and(|it| self.clients.connection_of(it).is_some());
+            || session.is_some_and(|it| self.clients.sessions.connection_of(it).is_some());
         self.clients.store.journal_mut().begin_atomic();
         if may_be_open {
             let tombstone = WillUpdate::Publish(id, owner).encode(self.clients.now);

@@ -103,6 +103,7 @@ impl BacklogHandler<'_> {
         reads.last_id += 1;
         reads.pages.insert(reads.last_id, read);
         self.clients
+            .store
             .queue_read(Reader::Group(reads.last_id), Read::Flights { session });
         true
     }
@@ -113,6 +114,7 @@ impl BacklogHandler<'_> {
         reads.last_id += 1;
         reads.remainders.insert(reads.last_id, session);
         self.clients
+            .store
             .queue_read(Reader::Group(reads.last_id), Read::Measure { session });
     }
 
@@ -151,7 +153,7 @@ impl BacklogHandler<'_> {
         let (request, session) = (read.request, read.session);
         let mut messages = Some(Vec::new());
         if let Holder::Session(key) = read.holder {
-            let disk = self.clients.disk_of(key);
+            let disk = self.clients.sessions.disk_of(key);
             if !disk.is_some_and(|it| it.is_reading_page && it.generation == read.generation) {
                 return Some(StoredPage { request, messages });
             }
@@ -171,6 +173,7 @@ impl BacklogHandler<'_> {
                 scan.has_changed &= after.is_some();
                 self.group_backlog.reads.pages.insert(id, read);
                 self.clients
+                    .store
                     .queue_read(Reader::Group(id), Read::Queue { session, after });
                 return None;
             }
@@ -199,12 +202,18 @@ impl BacklogHandler<'_> {
             if entry.queued.group.is_none_or(|hash| hash.get() != group)
                 || entry.is_shared
                 || is_sent && entry.queued.qos == Qos::ExactlyOnce
-                || key.is_some_and(|key| self.clients.has_moved(key, entry.number.0))
+                || key.is_some_and(|key| self.clients.sessions.has_moved(key, entry.number.0))
             {
                 continue;
             }
             if let Some(key) = key {
-                self.clients.uncount_entry(key, &entry, is_sent);
+                self.clients.sessions.uncount_entry(
+                    key,
+                    &entry,
+                    is_sent,
+                    &mut self.clients.store,
+                    &mut self.clients.queued,
+                );
             }
             let flight = flight.copied();
             messages.push((entry.message, MovedEntry { place, flight }));
@@ -220,10 +229,14 @@ impl BacklogHandler<'_> {
     }
 
     fn finish_read(&mut self, key: SessionKey) {
-        if let Some(disk) = self.clients.disk_of(key) {
+        if let Some(disk) = self.clients.sessions.disk_of(key) {
             disk.cancel_page_read();
         }
-        self.clients.free_empty_stored_state(key);
+        self.clients.sessions.free_empty_stored_state(
+            key,
+            &mut self.clients.store,
+            &mut self.clients.queued,
+        );
         self.clients.backpressure.recheck(key);
     }
 }

@@ -7,11 +7,11 @@ use shard_topics::TopicKey;
 use wire_message::{Instant, Message};
 
 use super::Ready;
-use crate::clients::{Clients, TimerId};
+use crate::clients::{TimerId, Timers};
 use crate::engine::publish::InternalPublishes;
 use crate::interface::{NotRetained, Outputs, Retaining, RingMessage};
 use crate::key::InternalKey;
-use crate::persistence::Watermarks;
+use crate::persistence::{Persistence, Watermarks};
 use crate::routing::{Request, Rings};
 use crate::settings::ShardInfo;
 
@@ -21,7 +21,8 @@ const FETCH_RETRY: Duration = Duration::from_millis(250);
 /// Runs the retain step of internal publishes.
 pub(crate) struct RetainHandler<'a> {
     pub(crate) internal: &'a mut InternalPublishes,
-    pub(crate) clients: &'a mut Clients,
+    pub(crate) store: &'a mut Persistence,
+    pub(crate) timers: &'a mut Timers,
     pub(crate) rings: &'a mut Rings,
     pub(crate) info: &'a ShardInfo,
 }
@@ -43,8 +44,7 @@ impl RetainHandler<'_> {
             .job
             .as_ref()
             .is_some_and(|job| job.is_new() && !message.payload().is_empty());
-        if is_written && (self.clients.store.journal().holds(is_new) || self.rings.is_behind(owner))
-        {
+        if is_written && (self.store.journal().holds(is_new) || self.rings.is_behind(owner)) {
             self.internal.blocked.push(Ready::Item(key));
             return None;
         }
@@ -86,21 +86,19 @@ impl RetainHandler<'_> {
                 | NotRetained::TooLarge,
             ) => Watermarks::NONE,
             Err(NotRetained::Fetching) => {
-                self.clients
+                self.timers
                     .schedule(now + FETCH_RETRY, TimerId::InternalRetry(key));
                 return false;
             }
             Err(NotRetained::Superseded) => {
                 if let Some(item) = self.internal.finish(key) {
                     let after = match item.dedup {
-                        Some(dedup) => dedup.with_dedup_cleanup(
-                            item.after,
-                            &Watermarks::NONE,
-                            &self.clients.store,
-                        ),
+                        Some(dedup) => {
+                            dedup.with_dedup_cleanup(item.after, &Watermarks::NONE, self.store)
+                        }
                         None => item.after,
                     };
-                    self.clients.write_after(Watermarks::NONE, after);
+                    self.store.write_after(Watermarks::NONE, after);
                 }
                 return false;
             }

@@ -123,7 +123,7 @@ impl Engine {
                             ((envelope.message(), item.author), (item.job, after));
                         self.tap_internal(message, (any, waits), follow_up, now, out);
                     } else {
-                        self.clients.write_after(waits, after);
+                        self.clients.store.write_after(waits, after);
                         self.sample_untapped(envelope.message(), any, is_new);
                     }
                 }
@@ -149,7 +149,7 @@ impl Engine {
             Ok(waits) => waits,
             Err(DelayError::Unavailable) => {
                 let retry = TimerId::InternalRetry(key);
-                self.clients.schedule(now + RETRY_INTERVAL, retry);
+                self.clients.timers.schedule(now + RETRY_INTERVAL, retry);
                 return;
             }
             // It cannot be refused any more, so it is published early.
@@ -169,7 +169,7 @@ impl Engine {
             }
         };
         if let Some(item) = self.internal.finish(key) {
-            self.clients.write_after(waits, item.after);
+            self.clients.store.write_after(waits, item.after);
         }
     }
 
@@ -233,6 +233,7 @@ impl Engine {
         {
             self.internal.items.get_mut(key)?.serial = self.internal.group_routes.next_serial();
             self.clients
+                .timers
                 .schedule(now + RETRY_INTERVAL, TimerId::InternalRetry(key));
             return None;
         }
@@ -265,7 +266,7 @@ impl Engine {
             return self.internal.blocked.push(Ready::Item(key));
         };
         if let Some(item) = self.internal.finish(key) {
-            self.clients.write_after(waits, item.after);
+            self.clients.store.write_after(waits, item.after);
         }
     }
 
@@ -329,7 +330,7 @@ impl Engine {
         };
         let before = self.clients.store.journal().operations();
         let stored = self.store_retained(&message, retaining, now, out);
-        let stored = stored.map(|()| self.clients.waits_since(before));
+        let stored = stored.map(|()| self.clients.store.waits_since(before));
         self.retain_handler().apply_result(key, stored, now)
     }
 }

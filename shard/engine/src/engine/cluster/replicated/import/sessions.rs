@@ -84,6 +84,6 @@ impl Clients {
 
     pub(super) fn find_stored(&self, client: &ClientId) -> Option<(SessionKey, Number)> {
         let key = self.find(client.as_str())?;
-        Some((key, self.stored(key)?))
+        Some((key, self.sessions.stored(key)?))
     }
 }
