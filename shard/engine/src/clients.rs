@@ -38,7 +38,6 @@ mod session;
 mod session_ids;
 mod sessions;
 mod stored_rules;
-mod streams;
 
 mod tap;
 mod tenants;
@@ -60,9 +59,8 @@ use wire_mqtt::{
 use self::cluster_sessions::ClusterSessions;
 use self::gaps::Gaps;
 use self::generations::Generations;
-use crate::streams::Streams;
+use crate::catalog::Catalog;
 
-use self::delivery_acl::FilteredSessions;
 use self::diagnostics::Diagnostics;
 use self::memory::MemoryGuard;
 use self::persistent::{Eviction, Writing};
@@ -82,6 +80,7 @@ pub(crate) use self::backpressure::{ActiveBlock, Backpressure};
 pub(crate) use self::connection::{Connection, UNARMED};
 pub(crate) use self::dedup::served;
 pub(crate) use self::deliver::Delivered;
+pub(crate) use self::delivery_acl::FilteredSessions;
 pub(crate) use self::denied::DeniedSubscriptions;
 pub(crate) use self::diagnostics::{Refusal, topic_of, waited};
 pub(crate) use self::expiry::expiry_reason;
@@ -118,14 +117,14 @@ pub(crate) struct Clients {
     pub(crate) revoked_users: Arc<RevokedUsers>,
     pub(crate) filtered: FilteredSessions,
     pub(crate) store: Persistence,
-    pub(crate) streams: Box<Streams>,
+    pub(crate) catalog: Catalog,
     pub(crate) cluster: ClusterSessions,
     pub(crate) diagnostics: Diagnostics,
     pub(crate) gaps: Box<Gaps>,
     /// See [`Settings::allows_fast_path`].
     pub(crate) fast: bool,
     pub(crate) rules: Tap,
-    seed: Seed,
+    pub(crate) seed: Seed,
     pub(crate) here: ShardId,
     /// The time of the current call.
     pub(crate) now: Instant,
@@ -166,7 +165,7 @@ impl Clients {
             cluster: ClusterSessions::default(),
             diagnostics: Diagnostics::new(seed),
             gaps: Box::default(),
-            streams: Box::default(),
+            catalog: Catalog::default(),
             fast: settings.allows_fast_path() && !rules.needs_general_path(),
             rules,
             generations: Generations::new(Arc::clone(&settings)),

@@ -32,6 +32,7 @@ use self::publish::{Broadcasts, Delayed, GroupBacklog, InternalPublishes, Sheddi
 use self::shutdown::Stopping;
 use self::subscribe::{RetainedBarrier, RetainedStore, Subscribing};
 use crate::admission::Refused;
+use crate::catalog::Catalog;
 use crate::clients::{Clients, Connection};
 use crate::interface::{GroupPick, Handover, Input, MemoryPressure, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
@@ -39,6 +40,7 @@ use crate::metrics::Counters;
 use crate::rng::Rng;
 use crate::routing::{MatchBudget, Rings, Router};
 use crate::settings::{ListenerId, Settings, ShardInfo};
+use crate::streams::Streams;
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub use self::cluster::fuzz;
@@ -62,6 +64,7 @@ pub struct Engine {
     has_long_work: bool,
     /// Whether an entry point is called within another one, for a connection that another node proxies.
     is_nested_call: bool,
+    streams: Box<Streams>,
     retained: RetainedStore,
     retained_barrier: RetainedBarrier,
     subscribing: Subscribing,
@@ -107,6 +110,7 @@ impl Engine {
             broadcasts: Broadcasts::default(),
             has_long_work: false,
             is_nested_call: false,
+            streams: Box::default(),
             retained: RetainedStore::new(&settings),
             retained_barrier: RetainedBarrier::new(info.shards),
             subscribing: Subscribing::new(),
@@ -127,7 +131,12 @@ impl Engine {
             info,
         };
         engine.arm_retained_sweep(now);
-        engine.declare_initial_streams(now);
+        let declared = &engine.clients.settings.streams;
+        if engine.info.store.is_some() && !declared.is_empty() {
+            engine.clients.catalog = Catalog::new(declared, engine.info.seed);
+            // Missing streams are created after recovery, by the first tick.
+            engine.streams.arm(&mut engine.clients.timers, now);
+        }
         engine.update_tapped_topics();
         engine
     }
@@ -137,7 +146,7 @@ impl Engine {
         let clients = &self.clients;
         clients.rules.follow_rewrites(clients.broker_rewrites());
         let mut filters = clients.rules.filters();
-        filters.extend(clients.streams.catalog.topics().cloned());
+        filters.extend(clients.catalog.topics().cloned());
         let (routes, _) = self.router.routes_mut();
         routes.set_tapped(filters);
     }
@@ -337,9 +346,6 @@ impl Engine {
         clients.store.check_invariants();
         clients.check_invariants(|session| self.group_backlog.is_reading(session));
         self.group_backlog.check_invariants(clients, router);
-        clients.streams.check_invariants(|key, id| {
-            let session = clients.sessions.get(key);
-            session.is_some_and(|it| it.subscriptions.contains(id.to_bits()))
-        });
+        self.streams.check_invariants(&clients.sessions);
     }
 }

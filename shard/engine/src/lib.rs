@@ -12,6 +12,7 @@
 
 mod access;
 mod admission;
+mod catalog;
 mod clients;
 mod engine;
 mod interface;

@@ -1,10 +1,25 @@
-//! Streams and queues: the state of those that a shard leads, and of its sessions' readers. See `design/streams.md`.
+//! Streams and queues: those that a shard leads, and the readers of its sessions. See `design/streams.md`.
+//!
+//! [`Streams`] has the state. [`StreamHandler`] changes it, and returns [`StreamAction`]s for all that is outside of it:
+//!
+//! | File | Job |
+//! | --- | --- |
+//! | `declarations.rs` | creates and deletes streams as the catalog says |
+//! | `leading.rs` | loads and runs the streams of this shard; `leader.rs` is one of them |
+//! | `reading.rs` | starts and stops the readers of sessions; `reader.rs` is one of them |
+//! | `delivery.rs` | what a reader's client gets next |
+//! | `rpc.rs` | requests and replies between readers, operators and leaders |
+//! | `depth.rs` | full queues, and the transfer of dead letters |
 
-mod catalog;
 mod codec;
+mod declarations;
+mod delivery;
+mod depth;
 mod full;
 mod indexer;
 mod leader;
+mod leaders;
+mod leading;
 mod lifecycle;
 pub(crate) mod limits;
 mod log;
@@ -13,143 +28,215 @@ mod properties;
 mod queue;
 mod reader;
 mod readers;
+mod reading;
 mod requests;
+mod rpc;
+#[cfg(test)]
+mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shard_replication::Endpoint;
-use shard_topics::{SessionIndex, SubscriptionId};
+use shard_replication::{Endpoint, PartitionId};
+use shard_topics::SubscriptionId;
+use store_model::stream_client;
 use wire_message::{Instant, ShardId};
 
-use crate::interface::{ControlRequestId, StreamBody, StreamMismatch, StreamRpc};
-use crate::key::SessionKey;
+use self::full::FullQueues;
+use self::leader::Leader;
+use self::leaders::Leaders;
+use self::lifecycle::Lifecycle;
+use self::limits::TICK;
+use self::log::Log;
+use self::readers::Readers;
+use crate::catalog::Catalog;
+use crate::clients::{Connections, FilteredSessions, Sessions, TimerId, Timers};
+use crate::interface::{
+    BlockNotice, ControlRequestId, Interested, StreamBody, StreamMismatch, StreamReply, StreamRpc,
+};
+use crate::key::{ConnectionKey, SessionKey, SubscribeKey};
 use crate::metrics::Counters;
+use crate::persistence::Persistence;
+use crate::rng::Rng;
+use crate::routing::Router;
+use crate::settings::{Settings, ShardInfo};
 
-pub(crate) use self::catalog::{Catalog, is_stream_group, named_group};
-pub(crate) use self::full::FullQueues;
-pub(crate) use self::leader::Leader;
-pub(crate) use self::lifecycle::Lifecycle;
-pub(crate) use self::log::Log;
-pub(crate) use self::properties::{deletion_notice, delivery_of, gap_notice};
+pub(crate) use self::delivery::NextDelivery;
+pub(crate) use self::leading::DeadLetter;
 pub(crate) use self::reader::StreamReader;
-pub(crate) use self::readers::Readers;
-
-/// Streams subscribe under indices from this one on, which no session has.
-const FIRST_INDEX: u32 = 1 << 31;
 
 /// A shard's part in streams and queues.
 #[derive(Debug, Default)]
 pub(crate) struct Streams {
-    pub(crate) catalog: Catalog,
-    pub(crate) leaders: Leaders,
-    pub(crate) readers: Readers,
-    pub(crate) full: FullQueues,
+    leaders: Leaders,
+    readers: Readers,
+    full: FullQueues,
     /// Admin queries with their deadlines, by requester.
-    pub(crate) queries: BTreeMap<u64, (ControlRequestId, Instant, StreamRpc)>,
+    queries: BTreeMap<u64, (ControlRequestId, Instant, StreamRpc)>,
     /// Announcements of filters that are not in force everywhere yet.
-    pub(crate) unconfirmed: usize,
+    unconfirmed: usize,
     /// When existing shared subscriptions become the consumers of new queues.
-    pub(crate) convert_at: Option<Instant>,
-    /// Whether the engine has this component in its queue of ready work.
-    pub(crate) is_awake: bool,
-    pub(crate) is_ticking: bool,
+    convert_at: Option<Instant>,
+    /// Whether a [`StreamAction::Wake`] has not been followed by its run yet.
+    is_awake: bool,
+    is_ticking: bool,
 }
 
-/// The streams that this shard leads.
-#[derive(Debug, Default)]
-pub(crate) struct Leaders {
-    by_index: BTreeMap<SessionIndex, Box<Leader>>,
-    by_name: BTreeMap<Arc<str>, SessionIndex>,
-    /// Indices are not reused, so a late answer of the store finds no other stream.
-    count: u32,
-    due: BTreeSet<SessionIndex>,
+/// What the engine must do for streams, in this order.
+#[derive(Debug)]
+pub(crate) enum StreamAction {
+    /// Run the leaders and readers at the end of this call.
+    Wake,
+    /// Pass a request or reply to another shard of this node.
+    SendToShard(ShardId, StreamRpc),
+    /// Send it on a channel, by default to the node that leads the stream.
+    SendToNode(Option<Endpoint>, StreamRpc),
+    /// Answer an operator.
+    Reply(ControlRequestId, StreamReply),
+    /// Announce a stream's filter to all nodes, and report the confirmations that this needs.
+    AnnounceFilter(Interested),
+    /// Announce a consumer that has become a member of a shared subscription.
+    AnnounceMember(Interested),
+    Withdraw(Interested),
+    /// Tell all shards that a queue refuses publishers, or no longer does.
+    Block(BlockNotice),
+    /// A SUBACK need not wait for this reader any longer.
+    Subscribed(SubscribeKey),
+    /// Disconnect a client whose stream has not answered in time.
+    Disconnect(ConnectionKey),
+    /// Check that these members of shared subscriptions may consume the queues that they now read.
+    Authorize(Vec<(SessionKey, SubscriptionId)>),
+}
+
+/// The streams, with what they may touch during one call.
+pub(crate) struct StreamHandler<'a> {
+    pub(crate) streams: &'a mut Streams,
+    pub(crate) catalog: &'a Catalog,
+    pub(crate) sessions: &'a mut Sessions,
+    pub(crate) connections: &'a Connections,
+    pub(crate) filtered: &'a FilteredSessions,
+    pub(crate) router: &'a mut Router,
+    pub(crate) store: &'a mut Persistence,
+    pub(crate) timers: &'a mut Timers,
+    pub(crate) counters: &'a mut Counters,
+    pub(crate) rng: &'a mut Rng,
+    pub(crate) settings: &'a Settings,
+    pub(crate) info: &'a ShardInfo,
+    /// The number of partitions, in a cluster.
+    pub(crate) partitions: Option<u16>,
+    /// Whether this shard leads a partition and has loaded it. True without one.
+    pub(crate) serves: &'a dyn Fn(Option<u16>) -> bool,
+    pub(crate) now: Instant,
+    pub(crate) actions: Vec<StreamAction>,
 }
 
 /// The sender of a request, as its leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Requester {
+struct Requester {
     /// The channel to its node; `None` on this node.
-    pub(crate) channel: Option<Endpoint>,
-    pub(crate) shard: ShardId,
-    pub(crate) id: u64,
+    channel: Option<Endpoint>,
+    shard: ShardId,
+    id: u64,
 }
 
 /// Replies to send, each with the sequence number of its request.
-pub(crate) type Replies = Vec<(Requester, u64, StreamBody)>;
+type Replies = Vec<(Requester, u64, StreamBody)>;
 
 impl Streams {
-    /// Asserts what holds between turns.
-    pub(crate) fn check_invariants(
-        &self,
-        is_subscribed: impl Fn(SessionKey, SubscriptionId) -> bool,
-    ) {
-        for (index, leader) in &self.leaders.by_index {
-            assert_eq!(
-                self.leaders.find(&leader.name),
-                Some(*index),
-                "a name has one stream"
-            );
-            leader.check_invariants();
-        }
-        self.readers.check_invariants(is_subscribed);
-    }
-}
-
-impl Leaders {
-    pub(crate) fn insert(&mut self, make: impl FnOnce(SessionIndex) -> Leader) -> SessionIndex {
-        self.count = self.count.wrapping_add(1);
-        let index = SessionIndex(FIRST_INDEX | self.count);
-        let leader = Box::new(make(index));
-        self.by_name.insert(Arc::clone(&leader.name), index);
-        self.by_index.insert(index, leader);
-        index
+    /// Whether any stream is declared, stored or read here.
+    pub(crate) const fn is_in_use(&self) -> bool {
+        self.is_ticking
     }
 
-    pub(crate) fn remove(&mut self, index: SessionIndex) -> Option<Box<Leader>> {
-        let leader = self.by_index.remove(&index)?;
-        self.by_name.remove(&leader.name);
-        Some(leader)
-    }
-
-    pub(crate) fn find(&self, name: &str) -> Option<SessionIndex> {
-        self.by_name.get(name).copied()
-    }
-
-    pub(crate) fn at(&mut self, index: SessionIndex) -> Option<&mut Leader> {
-        self.by_index.get_mut(&index).map(|it| &mut **it)
-    }
-
-    /// Like [`Self::at`], and marks the stream as having work.
-    pub(crate) fn touch(&mut self, index: SessionIndex) -> Option<&mut Leader> {
-        self.due.insert(index);
-        self.at(index)
-    }
-
-    /// Counts what a stream has reported with [`Log::discard`].
-    pub(crate) fn count_discards(&mut self, index: SessionIndex, counters: &mut Counters) {
-        if let Some(leader) = self.at(index) {
-            while let Some((reason, count)) = leader.log.discarded.pop_first() {
-                counters.discard(reason, count, &leader.name);
-            }
+    /// Arms the timer for [`StreamHandler::tick`], unless it is armed.
+    pub(crate) fn arm(&mut self, timers: &mut Timers, at: Instant) {
+        if !core::mem::replace(&mut self.is_ticking, true) {
+            timers.schedule(at, TimerId::Streams);
         }
     }
 
-    pub(crate) fn indices(&self) -> Vec<SessionIndex> {
-        self.by_index.keys().copied().collect()
+    /// Begins the run that follows a [`StreamAction::Wake`].
+    pub(crate) const fn begin_run(&mut self) {
+        self.is_awake = false;
     }
 
     /// The streams with messages that differ from the configuration.
     pub(crate) fn mismatches(&self) -> Vec<(Arc<str>, StreamMismatch)> {
-        let mut all = Vec::new();
-        for leader in self.by_index.values().filter(|it| it.log.head.messages > 0) {
-            let found = leader.lifecycle.mismatches().into_iter();
-            all.extend(found.map(|it| (Arc::clone(&leader.name), it)));
-        }
-        all
+        self.leaders.mismatches()
     }
 
-    pub(crate) fn next_due(&mut self) -> Option<SessionIndex> {
-        self.due.pop_first()
+    /// Asserts what holds between turns.
+    pub(crate) fn check_invariants(&self, sessions: &Sessions) {
+        self.leaders.check_invariants();
+        self.readers.check_invariants(|key, id| {
+            let session = sessions.get(key);
+            session.is_some_and(|it| it.subscriptions.contains(id.to_bits()))
+        });
     }
+}
+
+impl StreamHandler<'_> {
+    /// Does the periodic work: declarations, retention, timeouts and heartbeats.
+    pub(crate) fn tick(&mut self) {
+        let now = self.now;
+        self.reconcile_all();
+        if self.streams.convert_at.take_if(|at| *at <= now).is_some() {
+            self.convert_groups(true);
+        }
+        self.watch_full_queues();
+        let mut is_used = self.streams.readers.tick(now) || self.catalog.names().next().is_some();
+        for index in self.streams.leaders.indices() {
+            if let Some(leader) = self.streams.leaders.touch(index) {
+                leader.tick(now, self.store);
+                is_used = true;
+            }
+        }
+        is_used |= !self.streams.queries.is_empty();
+        self.repeat_queries();
+        for (name, requester, body) in self.streams.readers.report_offline(now) {
+            self.ask_leader(name, (requester, 0), body);
+        }
+        self.streams.is_ticking = is_used;
+        if is_used {
+            self.timers.schedule(now + TICK, TimerId::Streams);
+            self.wake();
+        }
+    }
+
+    fn wake(&mut self) {
+        if !core::mem::replace(&mut self.streams.is_awake, true) {
+            self.actions.push(StreamAction::Wake);
+            self.streams.arm(self.timers, self.now + TICK);
+        }
+    }
+
+    fn home(&self, name: &str) -> (ShardId, Option<PartitionId>) {
+        stream_home(name, self.partitions, self.settings, self.info)
+    }
+
+    /// Whether this shard would have loaded the stream if it were stored.
+    fn leads(&self, name: &str) -> bool {
+        let (shard, partition) = self.home(name);
+        shard == self.info.shard && (self.serves)(partition.map(|it| it.0))
+    }
+}
+
+/// The shard of a stream on this node, and its partition in a cluster with that many `partitions`.
+pub(crate) fn stream_home(
+    name: &str,
+    partitions: Option<u16>,
+    settings: &Settings,
+    info: &ShardInfo,
+) -> (ShardId, Option<PartitionId>) {
+    let client = stream_client(name);
+    let partition = partitions.map(|it| PartitionId::of(client.as_str(), it));
+    let placed = || {
+        settings
+            .placement()
+            .home(client.as_str(), info.shards, info.seed)
+    };
+    (
+        partition.map_or_else(placed, |it| it.shard(info.shards)),
+        partition,
+    )
 }

@@ -64,7 +64,7 @@ impl Clients {
         let action = RewriteAction::Subscribe;
         let filters = settings.auto_subscribe.iter().map(|automatic| {
             let filter = placeholders.fill(&automatic.filter);
-            let canonical = self.streams.catalog.canonical(&filter, mount);
+            let canonical = self.catalog.canonical(&filter, mount);
             let filter = canonical.as_deref().unwrap_or(&filter);
             rewrite_and_mount(&settings.rewrite, mount, filter, action, names).into_owned()
         });

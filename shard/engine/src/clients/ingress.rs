@@ -100,7 +100,7 @@ impl Clients {
         author: Author<'_>,
         message: &MessageRef<'_>,
     ) -> Option<Vec<u8>> {
-        let topics = self.streams.catalog.topics()?;
+        let topics = self.catalog.topics()?;
         let target = TopicRef::new(split_prefix(message.topic.as_str()).1).ok()?;
         topics
             .matches(target)

@@ -123,7 +123,7 @@ impl Clients {
         let settings = session.connection.map(|it| self.settings_at(it));
         let rules = &settings.unwrap_or(&self.settings).rewrite;
         if action == RewriteAction::Subscribe
-            && let Some(text) = self.streams.catalog.canonical(text, session.mount())
+            && let Some(text) = self.catalog.canonical(text, session.mount())
         {
             return Cow::Owned(
                 rewrite_and_mount(rules, session.mount(), &text, action, client).into_owned(),

@@ -86,7 +86,7 @@ impl Engine {
             ControlInput::LoadedRules(key, it) => self.clients.handle_loaded_rules(key, it, out),
             ControlInput::Rules(set) => self.change_rules(set, out),
             ControlInput::Settings(settings) => self.change_settings(settings, now),
-            ControlInput::Streams(definitions) => self.declare_streams(&definitions, now, out),
+            ControlInput::Streams(definitions) => self.declare_streams(&definitions, out),
             ControlInput::Trace(targets) => self.trace_handler().set_targets(targets),
             ControlInput::Report(id) => self.report(id, out),
         }

@@ -46,7 +46,7 @@ impl Clients {
         target: FilterTarget<'_>,
         qos: Qos,
     ) -> Option<(AclRequest, Permission)> {
-        let filter = self.streams.catalog.acl_name(target)?.into();
+        let filter = self.catalog.acl_name(target)?.into();
         let request = AclRequest::Subscribe { filter, qos };
         let permission = self
             .authorizer

@@ -181,6 +181,7 @@ impl Engine {
     #[inline]
     pub(super) const fn record_handler(&mut self) -> RecordHandler<'_> {
         RecordHandler {
+            streams: &self.streams,
             clients: &mut self.clients,
             router: &mut self.router,
         }

@@ -73,7 +73,7 @@ impl Engine {
         match request {
             Request::Interest(key) => self.handle_subscribe_reply(key, now, out),
             Request::Ignored => {}
-            Request::Stream => self.confirm_stream_filter(),
+            Request::Stream => self.with_streams(out, |it| it.confirm_filter()),
             Request::Claim(..)
             | Request::Retained(_)
             | Request::Route(_)

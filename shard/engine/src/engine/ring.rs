@@ -116,7 +116,7 @@ impl Engine {
                 query.answer(self.router.interest());
                 Self::answer(from, RingReply::Route(id, query), out);
             }
-            RingMessage::Stream(rpc) => self.route_stream_rpc(None, *rpc, out),
+            RingMessage::Stream(rpc) => self.with_streams(out, |it| it.route(None, *rpc)),
             RingMessage::StoreBehind(is_behind) => self.handle_store_lag(from, is_behind, out),
         }
     }

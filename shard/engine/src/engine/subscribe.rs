@@ -25,6 +25,7 @@ use wire_mqtt::{FilterRequest, PacketId, ReasonCode, Subscribe, Version};
 use self::options::{start_property, subscription_options, wait_property};
 use super::Engine;
 use super::receive::Step;
+use crate::catalog::is_stream_group;
 use crate::clients::{Authorization, TimerId, Wait, is_within_limits, limit};
 use crate::interface::{Cause, ControlRequestId, CopyOutcome, Outputs, RingMessage, Violation};
 use crate::key::{ConnectionKey, OfSubscribe, SessionKey, SubscribeKey};
@@ -32,7 +33,6 @@ use crate::limits::FILTERS_PER_TURN_MAX;
 use crate::routing::Request;
 use crate::routing::is_placeholder;
 use crate::settings::RewriteAction;
-use crate::streams::is_stream_group;
 
 pub(crate) use self::interest::InterestHandler;
 pub(crate) use self::persistent::RecordHandler;
@@ -287,11 +287,7 @@ impl Engine {
         let qos_max = self.clients.mqtt_of_client(session).connect.qos_max;
         subscription.qos = subscription.qos.min(qos_max);
         let wall = self.info.clock.at(self.clients.now);
-        let start = self
-            .clients
-            .streams
-            .catalog
-            .start(requested.text, start, wall);
+        let start = self.clients.catalog.start(requested.text, start, wall);
         let checked = verdict
             .and(start.ok_or(ReasonCode::TopicFilterInvalid))
             .and_then(|_| self.check_target(session, &text));
@@ -339,11 +335,7 @@ impl Engine {
             }
             FilterTarget::Shared(group, _)
                 if is_placeholder(group.as_str())
-                    || self
-                        .clients
-                        .streams
-                        .catalog
-                        .is_outside(group.as_str(), filter) =>
+                    || self.clients.catalog.is_outside(group.as_str(), filter) =>
             {
                 Err(ReasonCode::TopicFilterInvalid)
             }

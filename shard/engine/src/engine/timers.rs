@@ -52,7 +52,7 @@ impl Engine {
                 TimerId::Recount => self.clients.store.recount_mut().retry(),
                 TimerId::Session(key) => self.session_timer(key, links, now, out),
                 TimerId::Stop => self.advance_stop(now, out),
-                TimerId::Streams => self.tick_streams(now, out),
+                TimerId::Streams => self.with_streams(out, |it| it.tick()),
                 TimerId::Subscribe(key) => self.subscribe_slice(key, now, out),
                 TimerId::ExternalRecheck => self.recheck_handler().external_timer(now, out),
             }

@@ -9,26 +9,26 @@ use std::sync::Arc;
 use store_model::DiskPressure;
 use wire_message::TopicFilter;
 
-use super::Catalog;
+use crate::catalog::Catalog;
 use crate::interface::{Block, BlockNotice};
 use crate::limits::PRESSURED_STREAM_BYTES_MAX;
 use crate::settings::{StreamDefinition, dead_letter_owner};
 
 /// The filters that this shard has blocked, by queue.
 #[derive(Debug, Default)]
-pub(crate) struct FullQueues(BTreeMap<Arc<str>, TopicFilter>);
+pub(super) struct FullQueues(BTreeMap<Arc<str>, TopicFilter>);
 
 impl FullQueues {
     /// The requester ID with which the depth is asked for. All others are random.
-    pub(crate) const REQUESTER: u64 = 0;
+    pub(super) const REQUESTER: u64 = 0;
 
     /// Whether a stream or queue can refuse publishers.
-    pub(crate) fn is_watched(definition: &StreamDefinition, pressure: DiskPressure) -> bool {
+    pub(super) fn is_watched(definition: &StreamDefinition, pressure: DiskPressure) -> bool {
         definition.refuses_publishers() || yields_space(definition, pressure)
     }
 
     /// Takes the depth in messages and bytes, and returns the change to announce.
-    pub(crate) fn update(
+    pub(super) fn update(
         &mut self,
         definition: &StreamDefinition,
         depth: (u64, u64),
@@ -46,7 +46,7 @@ impl FullQueues {
     }
 
     /// Ends the blocks of the queues that were deleted or changed, or are no longer watched.
-    pub(crate) fn retain(&mut self, catalog: &Catalog, pressure: DiskPressure) -> Vec<BlockNotice> {
+    pub(super) fn retain(&mut self, catalog: &Catalog, pressure: DiskPressure) -> Vec<BlockNotice> {
         let ended = self.0.extract_if(.., |name, filter| {
             !catalog
                 .find(name)

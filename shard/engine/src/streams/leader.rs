@@ -7,7 +7,6 @@ use std::time::Duration;
 use store_model::{Number, StreamChunk, StreamRecord, StreamScan, StreamStart, UnixMillis};
 use wire_message::{Expiry, Instant, Message, MessageRef, Qos, Seed, TopicFilter};
 
-use super::catalog::resolve_start;
 use super::full::is_full;
 use super::indexer::Indexer;
 use super::lifecycle::{Lifecycle, Resume};
@@ -16,6 +15,7 @@ use super::properties::{dead_letter, has_key, key_hash};
 use super::queue::Queue;
 use super::requests::Requests;
 use super::{Log, Replies, Requester};
+use crate::catalog::resolve_start;
 use crate::interface::{Fetch, StreamBody, StreamCommand, StreamStats};
 use crate::metrics::Discard;
 use crate::persistence::Persistence;
@@ -23,15 +23,15 @@ use crate::rules::tenant_of;
 use crate::settings::{StreamDefinition, dead_letter_owner};
 
 #[derive(Debug)]
-pub(crate) struct Leader {
-    pub(crate) name: Arc<str>,
+pub(super) struct Leader {
+    pub(super) name: Arc<str>,
     /// The declaration as far as it applies; `None` if the stream is stored but not declared.
-    pub(crate) definition: Option<Arc<StreamDefinition>>,
+    pub(super) definition: Option<Arc<StreamDefinition>>,
     /// The filter that it is subscribed to.
-    pub(crate) filter: Option<TopicFilter>,
-    pub(crate) loaded_at: Instant,
-    pub(crate) log: Log,
-    pub(crate) lifecycle: Lifecycle,
+    pub(super) filter: Option<TopicFilter>,
+    pub(super) loaded_at: Instant,
+    pub(super) log: Log,
+    pub(super) lifecycle: Lifecycle,
     indexer: Indexer,
     /// The senders of commands, who wait until the stream is committed. A tick forgets them, since they repeat.
     commands: BTreeSet<Requester>,
@@ -72,7 +72,7 @@ enum Maintenance {
 
 impl Leader {
     /// A queue serves no consumer before `dispatch_at`.
-    pub(crate) fn new(name: Arc<str>, log: Log, now: Instant, dispatch_at: Instant) -> Self {
+    pub(super) fn new(name: Arc<str>, log: Log, now: Instant, dispatch_at: Instant) -> Self {
         Self {
             name,
             definition: None,
@@ -96,7 +96,7 @@ impl Leader {
     }
 
     /// Continues without messages, under the number of a new session record.
-    pub(crate) fn restart(&mut self, number: Number, store: &mut Persistence) {
+    pub(super) fn restart(&mut self, number: Number, store: &mut Persistence) {
         self.log.discard_all(Discard::Purged);
         self.log.create(number, store);
         self.indexer = Indexer::default();
@@ -105,7 +105,7 @@ impl Leader {
         self.maintenance = Maintenance::Idle;
     }
 
-    pub(crate) fn append(
+    pub(super) fn append(
         &mut self,
         message: &MessageRef<'_>,
         now: Instant,
@@ -147,7 +147,7 @@ impl Leader {
     }
 
     /// Appends a message of the stream `id`. It keeps its offset if that is this stream, and the offset is free.
-    pub(crate) fn import(&mut self, id: u64, mut record: StreamRecord, store: &mut Persistence) {
+    pub(super) fn import(&mut self, id: u64, mut record: StreamRecord, store: &mut Persistence) {
         let head = &self.log.head;
         if id != head.id {
             record.offset = head.next;
@@ -216,7 +216,7 @@ impl Leader {
     }
 
     /// Takes a request. The caller has performed a purge or a command already.
-    pub(crate) fn handle(
+    pub(super) fn handle(
         &mut self,
         (from, sequence): (Requester, u64),
         body: StreamBody,
@@ -279,7 +279,7 @@ impl Leader {
             .fetch(from, fetch, (after, reset.is_some()), head, now);
     }
 
-    pub(crate) fn tick(&mut self, now: Instant, store: &mut Persistence) {
+    pub(super) fn tick(&mut self, now: Instant, store: &mut Persistence) {
         self.commands.clear();
         self.indexer.tick();
         self.requests.expire(now);
@@ -297,7 +297,7 @@ impl Leader {
     }
 
     /// The exhausted messages to send to the dead-letter queue now, with the request's ID.
-    pub(crate) fn poll_transfer(
+    pub(super) fn poll_transfer(
         &mut self,
         new_id: impl FnOnce() -> u64,
         now: Instant,
@@ -305,13 +305,13 @@ impl Leader {
         self.queue.poll_transfer(new_id, now)
     }
 
-    pub(crate) fn confirm_transfer(&mut self, id: u64) {
+    pub(super) fn confirm_transfer(&mut self, id: u64) {
         self.queue.confirm_transfer(id, &mut self.log);
     }
 
     /// Counts the failed deliveries. Returns the messages for the dead-letter topic, to be stored before
     /// [`Self::advance`] deletes them.
-    pub(crate) fn take_dead_letters(
+    pub(super) fn take_dead_letters(
         &mut self,
         now: Instant,
         store: &mut Persistence,
@@ -328,7 +328,7 @@ impl Leader {
 
     /// Pauses an ordered queue until the dead letter that was just written is committed. If that write were lost, the message
     /// would be processed after later ones with its key.
-    pub(crate) fn await_dead_letter(&mut self, store: &mut Persistence) {
+    pub(super) fn await_dead_letter(&mut self, store: &mut Persistence) {
         let queue = self.definition.as_ref().and_then(|it| it.queue.as_ref());
         if queue.is_some_and(|it| it.is_ordered) && store.journal().can_write() {
             store.journal_mut().request_sync();
@@ -338,7 +338,7 @@ impl Leader {
     }
 
     /// Starts maintenance and answers pending requests; consumers only if `has_room`. Call it once the stream's filter is routed.
-    pub(crate) fn advance(
+    pub(super) fn advance(
         &mut self,
         has_room: bool,
         now: Instant,
@@ -462,7 +462,7 @@ impl Leader {
     }
 
     /// Takes the result of [`Log::read`]; `None` if it has failed.
-    pub(crate) fn handle_chunk(
+    pub(super) fn handle_chunk(
         &mut self,
         chunk: Option<StreamChunk>,
         is_request: bool,

@@ -16,7 +16,7 @@ use crate::settings::StreamDefinition;
 const EPOCH_END: u64 = 1 << 43;
 
 #[derive(Debug, Default)]
-pub(crate) struct Lifecycle {
+pub(super) struct Lifecycle {
     /// `None` until it is declared.
     metadata: Option<StreamMetadata>,
     undeclared_at: Option<UnixMillis>,
@@ -38,7 +38,7 @@ pub(super) enum Resume {
 }
 
 impl Lifecycle {
-    pub(crate) fn load(stored: &StreamDeclaration, head: &StreamHead, now: UnixMillis) -> Self {
+    pub(super) fn load(stored: &StreamDeclaration, head: &StreamHead, now: UnixMillis) -> Self {
         let mut loaded = Self {
             metadata: stored.metadata.clone(),
             undeclared_at: stored.undeclared_at,
@@ -97,7 +97,7 @@ impl Lifecycle {
     }
 
     /// Adopts what harms no stored message, and limits whose grace period has ended.
-    pub(crate) fn declare(
+    pub(super) fn declare(
         &mut self,
         declared: &StreamDefinition,
         has_tenants: bool,
@@ -146,7 +146,7 @@ impl Lifecycle {
     }
 
     /// Ends the grace period of lowered limits.
-    pub(crate) fn apply_limits(&mut self) {
+    pub(super) fn apply_limits(&mut self) {
         if let Some(stored) = &mut self.metadata
             && let Some((retention, _)) = stored.lowered.take()
         {
@@ -155,13 +155,13 @@ impl Lifecycle {
     }
 
     /// Notes that the declaration is missing. Returns whether the grace period has ended.
-    pub(crate) fn undeclare(&mut self, now: UnixMillis) -> bool {
+    pub(super) fn undeclare(&mut self, now: UnixMillis) -> bool {
         self.is_dirty |= self.undeclared_at.is_none();
         now >= deadline(*self.undeclared_at.get_or_insert(now))
     }
 
     /// A declaration with the stored immutable fields and the limits in force.
-    pub(crate) fn effective(&self, declared: &Arc<StreamDefinition>) -> Arc<StreamDefinition> {
+    pub(super) fn effective(&self, declared: &Arc<StreamDefinition>) -> Arc<StreamDefinition> {
         let own = declared.retention();
         let differs =
             |it: &&StreamMetadata| it.retention != own || declared.conflict(&it.identity).is_some();
@@ -196,7 +196,7 @@ impl Lifecycle {
     }
 
     /// Whether it has never been declared and never had a message, like the stream that replaces a deleted one.
-    pub(crate) const fn is_unused(&self, head: &StreamHead) -> bool {
+    pub(super) const fn is_unused(&self, head: &StreamHead) -> bool {
         self.metadata.is_none() && head.next == 0
     }
 
@@ -209,7 +209,7 @@ impl Lifecycle {
         })
     }
 
-    pub(crate) fn mismatches(&self) -> Vec<StreamMismatch> {
+    pub(super) fn mismatches(&self) -> Vec<StreamMismatch> {
         if let Some(since) = self.undeclared_at {
             return vec![StreamMismatch::Undeclared(deadline(since))];
         }
@@ -222,12 +222,12 @@ impl Lifecycle {
             .collect()
     }
 
-    pub(crate) const fn is_dirty(&self) -> bool {
+    pub(super) const fn is_dirty(&self) -> bool {
         self.is_dirty
     }
 
     /// The write of the session record.
-    pub(crate) fn record(&mut self, name: &str, session: Number) -> Operation {
+    pub(super) fn record(&mut self, name: &str, session: Number) -> Operation {
         self.is_dirty = false;
         Operation::PutSession(Box::new(PutSession {
             session,

@@ -15,13 +15,13 @@ use crate::metrics::Discard;
 use crate::persistence::{DurableWaiter, Persistence, Reader};
 
 #[derive(Debug)]
-pub(crate) struct Log {
+pub(super) struct Log {
     shard: ShardId,
     index: SessionIndex,
     /// The number of its session record, which a purge replaces.
-    pub(crate) number: Number,
+    pub(super) number: Number,
     /// The stream's metadata: its offsets and counters.
-    pub(crate) head: StreamHead,
+    pub(super) head: StreamHead,
     /// The head as it was last written.
     written: StreamHead,
     /// The offset after the last committed message; `None` until the stream itself is committed.
@@ -40,7 +40,7 @@ pub(crate) struct Log {
 
 impl Log {
     /// A log whose head is committed, unless [`Self::create`] follows.
-    pub(crate) fn new(
+    pub(super) fn new(
         shard: ShardId,
         index: SessionIndex,
         number: Number,
@@ -63,12 +63,12 @@ impl Log {
     }
 
     /// Reports messages that are removed without having been consumed.
-    pub(crate) fn discard(&mut self, reason: Discard, count: u64) {
+    pub(super) fn discard(&mut self, reason: Discard, count: u64) {
         *self.discarded.entry(reason).or_default() += count;
     }
 
     /// Reports all messages as discarded.
-    pub(crate) fn discard_all(&mut self, reason: Discard) {
+    pub(super) fn discard_all(&mut self, reason: Discard) {
         self.discard(
             reason,
             self.head.messages.saturating_sub(self.removed.len() as u64),
@@ -93,13 +93,13 @@ impl Log {
     }
 
     /// Writes a head whose next offset has changed without a message.
-    pub(crate) fn commit_head(&mut self, store: &mut Persistence) {
+    pub(super) fn commit_head(&mut self, store: &mut Persistence) {
         self.write_head(Vec::new(), Vec::new(), store);
         self.await_commit(store);
         store.journal_mut().request_sync();
     }
 
-    pub(crate) fn append(
+    pub(super) fn append(
         &mut self,
         record: StreamRecord,
         is_cached: bool,

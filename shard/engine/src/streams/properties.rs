@@ -32,7 +32,7 @@ pub(super) fn has_key(key: &MessageKey, message: &MessageRef<'_>) -> bool {
 }
 
 /// A stored message with the user properties of its delivery, which follow the publisher's.
-pub(crate) fn delivery_of(
+pub(super) fn delivery_of(
     record: &StreamRecord,
     is_queue: bool,
     now: Instant,
@@ -72,7 +72,7 @@ pub(super) fn dead_letter(
 
 /// Tells a reader that retention has overtaken it, or that offsets are used again. `skipped` is `None` if the reader
 /// must not learn the number.
-pub(crate) fn gap_notice(
+pub(super) fn gap_notice(
     name: &str,
     mount: &str,
     (skipped, is_reset): (Option<u64>, bool),
@@ -93,7 +93,7 @@ pub(crate) fn gap_notice(
 }
 
 /// Tells a reader that its stream is no longer declared.
-pub(crate) fn deletion_notice(name: &str, mount: &str, now: Instant) -> Option<Arc<Message>> {
+pub(super) fn deletion_notice(name: &str, mount: &str, now: Instant) -> Option<Arc<Message>> {
     let topic = format!("{mount}$stream/{name}/deleted");
     Some(own_message(TopicRef::new(&topic).ok()?, b"{}", &[], now))
 }

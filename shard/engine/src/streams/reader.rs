@@ -17,20 +17,20 @@ use crate::key::{SessionKey, SubscribeKey};
 
 #[derive(Debug)]
 pub(crate) struct StreamReader {
-    pub(crate) session: SessionKey,
-    pub(crate) subscription: SubscriptionId,
-    pub(crate) name: Arc<str>,
+    pub(super) session: SessionKey,
+    pub(super) subscription: SubscriptionId,
+    pub(super) name: Arc<str>,
     /// Whether it consumes a queue, as opposed to reading a stream.
-    pub(crate) is_consumer: bool,
+    pub(super) is_consumer: bool,
     /// Whether its subscription has ended, and it only awaits the client's last acknowledgements.
-    pub(crate) is_draining: bool,
+    pub(super) is_draining: bool,
     /// Whether the client has been told that the stream is no longer declared.
-    pub(crate) is_told_deleted: bool,
+    pub(super) is_told_deleted: bool,
     /// The position after the last message handed to the session.
-    pub(crate) position: StreamPosition,
+    pub(super) position: StreamPosition,
     /// The SUBSCRIBE that waits for the first page, and its deadline.
-    pub(crate) suback: Option<(SubscribeKey, Instant)>,
-    pub(crate) sequence: u64,
+    pub(super) suback: Option<(SubscribeKey, Instant)>,
+    pub(super) sequence: u64,
     filter: TopicFilter,
     /// After the last page.
     fetched: StreamPosition,
@@ -44,8 +44,8 @@ pub(crate) struct StreamReader {
     /// A consumer's unacknowledged deliveries, with their offsets.
     in_flight: Vec<(PacketId, Arc<Message>, u64)>,
     /// Outcomes that the leader has not been told.
-    pub(crate) settled: Vec<u64>,
-    pub(crate) failed: Vec<u64>,
+    pub(super) settled: Vec<u64>,
+    pub(super) failed: Vec<u64>,
 }
 
 impl StreamReader {
@@ -81,7 +81,7 @@ impl StreamReader {
         now >= self.heartbeat_at || !self.pages.is_empty() || self.requested == Some(0)
     }
 
-    pub(crate) fn handle_page(&mut self, sequence: u64, mut page: StreamPage) {
+    pub(super) fn handle_page(&mut self, sequence: u64, mut page: StreamPage) {
         if sequence != self.sequence {
             return;
         }
@@ -96,7 +96,7 @@ impl StreamReader {
     }
 
     /// Whether the leader has turned its start into an offset.
-    pub(crate) const fn is_resolved(&self) -> bool {
+    pub(super) const fn is_resolved(&self) -> bool {
         self.fetched.id != 0
     }
 
@@ -119,26 +119,26 @@ impl StreamReader {
     }
 
     /// Takes the size of the gap before the next message, and whether offsets are used again.
-    pub(crate) fn take_gap(&mut self) -> Option<(u64, bool)> {
+    pub(super) fn take_gap(&mut self) -> Option<(u64, bool)> {
         let page = self.pages.front_mut()?;
         Some((mem::take(&mut page.skipped), mem::take(&mut page.is_reset)))
             .filter(|it| *it != (0, false))
     }
 
-    pub(crate) fn peek(&self) -> Option<&StreamRecord> {
+    pub(super) fn peek(&self) -> Option<&StreamRecord> {
         self.pages.front()?.records.last()
     }
 
-    pub(crate) fn pop(&mut self) -> Option<StreamRecord> {
+    pub(super) fn pop(&mut self) -> Option<StreamRecord> {
         self.pages.front_mut()?.records.pop()
     }
 
-    pub(crate) fn await_ack(&mut self, id: PacketId, message: Arc<Message>, offset: u64) {
+    pub(super) fn await_ack(&mut self, id: PacketId, message: Arc<Message>, offset: u64) {
         self.in_flight.push((id, message, offset));
     }
 
     /// Settles the deliveries that have left the window, so that the handling of acknowledgements need not know queues.
-    pub(crate) fn collect_acks(&mut self, outbound: &Outbound) {
+    pub(super) fn collect_acks(&mut self, outbound: &Outbound) {
         let done = self.in_flight.extract_if(.., |(id, message, _)| {
             !outbound
                 .delivery(*id)
@@ -148,7 +148,7 @@ impl StreamReader {
     }
 
     /// Fails a delivery that its client has refused.
-    pub(crate) fn refuse(&mut self, refused: PacketId, outbound: &Outbound) {
+    pub(super) fn refuse(&mut self, refused: PacketId, outbound: &Outbound) {
         self.collect_acks(outbound);
         self.failed.extend(
             self.in_flight
@@ -157,12 +157,12 @@ impl StreamReader {
         );
     }
 
-    pub(crate) fn awaits_acks(&self) -> bool {
+    pub(super) fn awaits_acks(&self) -> bool {
         !self.in_flight.is_empty()
     }
 
     /// Prepares the last request, and returns the packet IDs of the unacknowledged deliveries.
-    pub(crate) fn stop(&mut self, outbound: &Outbound) -> Vec<PacketId> {
+    pub(super) fn stop(&mut self, outbound: &Outbound) -> Vec<PacketId> {
         self.collect_acks(outbound);
         // A page that is on its way no longer counts.
         self.sequence += 1;
@@ -181,7 +181,7 @@ impl StreamReader {
     }
 
     /// The request to send now, given the free places in the client's window.
-    pub(crate) fn request(&mut self, room: usize, now: Instant) -> Option<StreamBody> {
+    pub(super) fn request(&mut self, room: usize, now: Instant) -> Option<StreamBody> {
         let is_heartbeat = now >= self.heartbeat_at;
         if is_heartbeat && room == 0 {
             self.shed_if_stalled();

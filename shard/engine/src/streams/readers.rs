@@ -16,7 +16,7 @@ use crate::key::SessionKey;
 type Key = (SessionKey, SubscriptionId);
 
 #[derive(Debug, Default)]
-pub(crate) struct Readers {
+pub(super) struct Readers {
     sources: BTreeMap<Key, Source>,
     /// Those of connected clients, by requester ID.
     active: BTreeMap<u64, Box<StreamReader>>,
@@ -43,17 +43,17 @@ pub(super) struct Source {
 }
 
 impl Readers {
-    pub(crate) fn is_full(&self, session: SessionKey) -> bool {
+    pub(super) fn is_full(&self, session: SessionKey) -> bool {
         let own = self.sources.range(keys_of(session)).count()
             + self.draining.range(ids_of(session)).count();
         self.sources.len() + self.draining.len() >= READERS_MAX || own >= SESSION_READERS_MAX
     }
 
-    pub(crate) fn contains(&self, key: Key) -> bool {
+    pub(super) fn contains(&self, key: Key) -> bool {
         self.sources.contains_key(&key)
     }
 
-    pub(crate) fn insert(
+    pub(super) fn insert(
         &mut self,
         key: Key,
         (name, is_queue): (Arc<str>, bool),
@@ -71,21 +71,21 @@ impl Readers {
     }
 
     /// Removes a subscription that has been stopped. Returns whether it was here.
-    pub(crate) fn remove(&mut self, key: Key) -> bool {
+    pub(super) fn remove(&mut self, key: Key) -> bool {
         self.orphaned.remove(&key);
         self.sources.remove(&key).is_some()
     }
 
-    pub(crate) fn mark_orphaned(&mut self, key: Key) {
+    pub(super) fn mark_orphaned(&mut self, key: Key) {
         self.orphaned.insert(key);
     }
 
-    pub(crate) fn is_orphaned(&self, key: Key) -> bool {
+    pub(super) fn is_orphaned(&self, key: Key) -> bool {
         self.orphaned.contains(&key)
     }
 
     /// Detaches a consumer from its subscription, if it has unacknowledged deliveries.
-    pub(crate) fn drain(&mut self, key: Key) -> Option<&mut StreamReader> {
+    pub(super) fn drain(&mut self, key: Key) -> Option<&mut StreamReader> {
         let awaits_acks = |id: &mut u64| self.active.get(id).is_some_and(|it| it.awaits_acks());
         let id = self.sources.get_mut(&key)?.reader.take_if(awaits_acks)?;
         self.draining.insert((key.0, id));
@@ -95,14 +95,14 @@ impl Readers {
     }
 
     /// The requester IDs of a session's draining consumers.
-    pub(crate) fn draining_of(&self, session: SessionKey) -> Vec<u64> {
+    pub(super) fn draining_of(&self, session: SessionKey) -> Vec<u64> {
         self.draining
             .range(ids_of(session))
             .map(|(_, id)| *id)
             .collect()
     }
 
-    pub(crate) fn stop_draining(&mut self, id: u64) -> Option<&mut StreamReader> {
+    pub(super) fn stop_draining(&mut self, id: u64) -> Option<&mut StreamReader> {
         let stopped = self.active.remove_entry(&id)?;
         self.draining.remove(&(stopped.1.session, id));
         self.stopped.push(stopped);
@@ -110,7 +110,7 @@ impl Readers {
     }
 
     /// The position of a subscription to a stream.
-    pub(crate) fn position(&self, key: Key) -> Option<StreamPosition> {
+    pub(super) fn position(&self, key: Key) -> Option<StreamPosition> {
         let source = self.sources.get(&key).filter(|it| !it.is_queue)?;
         Some(
             source
@@ -121,7 +121,7 @@ impl Readers {
     }
 
     /// The reader of a subscription, which is created with `id` if there is none.
-    pub(crate) fn start(
+    pub(super) fn start(
         &mut self,
         key: Key,
         id: u64,
@@ -135,7 +135,7 @@ impl Readers {
         self.touch(id)
     }
 
-    pub(crate) fn stop(&mut self, key: Key) -> Option<&mut StreamReader> {
+    pub(super) fn stop(&mut self, key: Key) -> Option<&mut StreamReader> {
         let source = self.sources.get_mut(&key)?;
         let stopped = self.active.remove_entry(&source.reader.take()?)?;
         source.position = stopped.1.position;
@@ -143,19 +143,19 @@ impl Readers {
         self.stopped.last_mut().map(|(_, it)| &mut **it)
     }
 
-    pub(crate) fn next_stopped(&mut self) -> Option<(u64, Box<StreamReader>)> {
+    pub(super) fn next_stopped(&mut self) -> Option<(u64, Box<StreamReader>)> {
         self.stopped.pop()
     }
 
     /// A reader, which is marked as having work.
-    pub(crate) fn touch(&mut self, id: u64) -> Option<&mut StreamReader> {
+    pub(super) fn touch(&mut self, id: u64) -> Option<&mut StreamReader> {
         let reader = self.active.get_mut(&id)?;
         self.due.insert(id);
         Some(reader)
     }
 
     /// Marks the readers of a session as having work, and visits them. Returns whether there are any.
-    pub(crate) fn touch_session(
+    pub(super) fn touch_session(
         &mut self,
         session: SessionKey,
         mut visit: impl FnMut(&mut StreamReader),
@@ -177,7 +177,7 @@ impl Readers {
     }
 
     /// Marks the readers whose timers are due. Returns whether there is any reader.
-    pub(crate) fn tick(&mut self, now: Instant) -> bool {
+    pub(super) fn tick(&mut self, now: Instant) -> bool {
         self.due.extend(
             self.active
                 .iter()
@@ -188,7 +188,7 @@ impl Readers {
     }
 
     /// The requests that tell leaders of offline readers, once per heartbeat, each with its stream and requester ID.
-    pub(crate) fn report_offline(&mut self, now: Instant) -> Vec<(Arc<str>, u64, StreamBody)> {
+    pub(super) fn report_offline(&mut self, now: Instant) -> Vec<(Arc<str>, u64, StreamBody)> {
         if now < self.report_at {
             return Vec::new();
         }
@@ -223,20 +223,19 @@ impl Readers {
         requests
     }
 
-    /// The readers with work. They begin at a random one, so that those of one session share its window.
-    pub(crate) fn take_due(&mut self, random: u64) -> Vec<u64> {
+    /// The readers with work, beginning at the one that `random` selects.
+    pub(super) fn take_due(&mut self, random: u64) -> Vec<u64> {
         let mut due: Vec<_> = core::mem::take(&mut self.due).into_iter().collect();
         let first = usize::try_from(random).unwrap_or(0) % due.len().max(1);
         due.rotate_left(first);
         due
     }
 
-    /// Takes a reader out until [`Self::put_back`], so that its session can change meanwhile.
-    pub(crate) fn take(&mut self, id: u64) -> Option<Box<StreamReader>> {
+    pub(super) fn take(&mut self, id: u64) -> Option<Box<StreamReader>> {
         self.active.remove(&id)
     }
 
-    pub(crate) fn put_back(&mut self, id: u64, reader: Box<StreamReader>) {
+    pub(super) fn put_back(&mut self, id: u64, reader: Box<StreamReader>) {
         self.active.insert(id, reader);
     }
 

@@ -100,7 +100,7 @@ impl Engine {
         for id in index.group_ids().take(KNOWN_GROUPS_MAX) {
             let (hash, target) = (index.group(id).hash(), index.target(id.into()));
             if let FilterTarget::Shared(name, filter) = target
-                && clients.streams.catalog.source(target).is_none()
+                && clients.catalog.source(target).is_none()
                 && !is_placeholder(name.as_str())
             {
                 clients
@@ -165,10 +165,12 @@ impl Engine {
             AdminQuery::ReadStore(read) => return self.start_admin_read(request_id, read),
             AdminQuery::Retained(query) => AdminReply::Retained(handler.list_retained(query, now)),
             AdminQuery::Slow(request) => AdminReply::Slow(handler.list_slow(&request, now)),
-            AdminQuery::Stream(name, it) => return self.query_stream(request_id, name, it, out),
-            AdminQuery::StreamMismatches => {
-                AdminReply::StreamMismatches(self.clients.streams.leaders.mismatches())
+            AdminQuery::Stream(name, it) => {
+                let refusal =
+                    self.with_streams(out, |streams| streams.query(request_id, name, it))?;
+                AdminReply::Stream(Box::new(refusal))
             }
+            AdminQuery::StreamMismatches => AdminReply::StreamMismatches(self.streams.mismatches()),
             AdminQuery::TopicCounts => AdminReply::TopicCounts(self.trace_handler().topic_counts()),
             AdminQuery::Subscribe(it) => return self.subscribe_client(request_id, &it, now, out),
             AdminQuery::Subscriptions(request) => {

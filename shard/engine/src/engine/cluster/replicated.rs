@@ -82,6 +82,7 @@ use super::Cluster;
 use crate::clients::TimerId;
 use crate::engine::Engine;
 use crate::interface::Outputs;
+use crate::interface::StreamRpc;
 use crate::key::ConnectionKey;
 use crate::persistence::{CONFIRMED, Watermarks};
 
@@ -139,6 +140,10 @@ pub(crate) struct Replicated {
 impl Replicated {
     pub(crate) fn partition_of(&self, client: &str) -> PartitionId {
         PartitionId::of(client, self.settings.partitions)
+    }
+
+    pub(crate) const fn partitions(&self) -> u16 {
+        self.settings.partitions
     }
 
     /// Whether a partition exists. One that was named under another map may not.
@@ -360,7 +365,10 @@ impl Engine {
                     let (claim, message) = ClaimMessage::decode(&frame)?;
                     self.handle_claim_message(from, claim, &message, out);
                 }
-                Some((Service::Stream, frame)) => self.stream_frame(from, &frame, out)?,
+                Some((Service::Stream, frame)) => {
+                    let rpc = StreamRpc::decode(&frame, self.info.clock).ok_or(MalformedFrame)?;
+                    self.with_streams(out, |it| it.route(Some(from), rpc));
+                }
                 Some((Service::Proxy, frame)) => self.proxy_frame(from, frame, now, out)?,
                 Some((Service::Retained, frame)) => {
                     for replica in self.cluster.retained_frame(from, &frame)? {

@@ -199,8 +199,8 @@ impl Engine {
             return;
         };
         self.clients.count_disconnected(session_key, &connection);
-        if self.clients.streams.is_ticking {
-            self.stop_readers(session_key);
+        if self.streams.is_in_use() {
+            self.with_streams(out, |it| it.stop_readers(session_key));
         }
         let mut events = self.event_handler();
         events.notify_disconnected(session_key, &connection, local, reason, properties);

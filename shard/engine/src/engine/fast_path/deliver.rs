@@ -15,6 +15,7 @@ use crate::key::{ConnectionKey, SessionKey};
 use crate::metrics::Traffic;
 use crate::persistence::Watermarks;
 use crate::routing::{Envelope, Receivers, index};
+use crate::streams::Streams;
 
 /// A run, with the progress of its delivery.
 pub(super) struct FanOut<'m, 'a> {
@@ -47,6 +48,7 @@ impl Clients {
         &mut self,
         run: &mut FanOut<'_, '_>,
         receivers: Receivers<'_>,
+        streams: &mut Streams,
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) {
@@ -54,14 +56,14 @@ impl Clients {
             return;
         }
         if run.count > 1 {
-            self.deliver_block(run, receivers, refused, out);
+            self.deliver_block(run, receivers, streams, refused, out);
         } else if let Some(only) = receivers.only() {
             run.has_one_receiver = true;
             if !self.deliver_verbatim::<false>(run, &only, out) {
-                self.deliver_encoded(run, &only, refused, out);
+                self.deliver_encoded(run, &only, streams, refused, out);
             }
         } else {
-            self.deliver_to_each(run, receivers, refused, out);
+            self.deliver_to_each(run, receivers, streams, refused, out);
         }
         let counters = &mut self.counters;
         counters.messages_delivered += run.sent;
@@ -81,6 +83,7 @@ impl Clients {
         &mut self,
         run: &mut FanOut<'_, '_>,
         receivers: Receivers<'_>,
+        streams: &mut Streams,
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) {
@@ -99,7 +102,7 @@ impl Clients {
                     (run.topic, run.topic_hash),
                 );
                 (one.arrived_at, one.has_one_receiver) = (run.arrived_at, others.len() == 1);
-                self.deliver_to_each(&mut one, Receivers::Listed(&others), refused, out);
+                self.deliver_to_each(&mut one, Receivers::Listed(&others), streams, refused, out);
                 run.sent += one.sent;
             }
             others.clear();
@@ -113,6 +116,7 @@ impl Clients {
         &mut self,
         run: &FanOut<'_, '_>,
         receivers: Receivers<'_>,
+        streams: &mut Streams,
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) -> Watermarks {
@@ -122,7 +126,9 @@ impl Clients {
             let message = simple_message(&publish, run.topic, run.origin.publisher, now);
             let mut envelope = Envelope::borrowed(message, now);
             self.begin_message(stored);
-            receivers.for_each(|it| refused.extend(self.deliver_to(&it, &mut envelope, now, out)));
+            receivers.for_each(|it| {
+                refused.extend(self.deliver_to(streams, &it, &mut envelope, now, out))
+            });
             self.end_message(&mut envelope);
         }
         self.store.waits_since(before)
@@ -134,12 +140,13 @@ impl Clients {
         &mut self,
         run: &mut FanOut<'_, '_>,
         receivers: Receivers<'_>,
+        streams: &mut Streams,
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) {
         receivers.for_each(|subscriber| {
             if !self.deliver_verbatim::<false>(run, &subscriber, out) {
-                self.deliver_encoded(run, &subscriber, refused, out);
+                self.deliver_encoded(run, &subscriber, streams, refused, out);
             }
         });
     }
@@ -150,11 +157,12 @@ impl Clients {
         &mut self,
         run: &mut FanOut<'_, '_>,
         subscriber: &Subscriber,
+        streams: &mut Streams,
         refused: &mut Vec<SessionKey>,
         out: &mut Outputs,
     ) {
         let now = self.now;
-        refused.extend(self.deliver_to(subscriber, run.envelope(now), now, out));
+        refused.extend(self.deliver_to(streams, subscriber, run.envelope(now), now, out));
     }
 
     /// Sends the packets as received, except for packet ID and RETAIN flag. Returns false if the subscriber cannot take them so.

@@ -75,7 +75,7 @@ impl Engine {
         let run @ (bytes, count) = run_at(packets, at, publish, packet);
         let mut fan_out = FanOut::new(run, publish, &sender, (local.topic, local.hash));
         fan_out.arrived_at = packets.arrived_at(clients.now);
-        clients.deliver_run(&mut fan_out, receivers, refused, out);
+        clients.deliver_run(&mut fan_out, receivers, &mut self.streams, refused, out);
         Some((bytes.len(), if receivers.is_empty() { count } else { 0 }))
     }
 
@@ -144,7 +144,7 @@ impl Engine {
                 let shards = rings.collect(others(), sender, bytes, out);
                 clients.counters.messages_forward += shards * u64::from(count);
             }
-            clients.deliver_run(&mut fan_out, receivers, refused, out);
+            clients.deliver_run(&mut fan_out, receivers, &mut self.streams, refused, out);
         }
         Some(())
     }

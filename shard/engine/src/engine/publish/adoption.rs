@@ -8,13 +8,14 @@ use wire_message::{Message, MessageRef, ShardSet};
 
 use super::Scope;
 use crate::engine::Engine;
+use crate::streams::stream_home;
 
 impl Engine {
     /// The hash of the queue that has replaced a group and stores the message's topic, or else that of the group.
     pub(super) fn group_or_queue(&mut self, group: u64, message: &Message) -> u64 {
         let (adopter, catalog) = (
             self.backlog_handler().adopter_of(group),
-            &self.clients.streams.catalog,
+            &self.clients.catalog,
         );
         let stores_topic = |hash: &u64| {
             let queue = catalog.queue_of(*hash).and_then(|it| catalog.find(it));
@@ -34,13 +35,18 @@ impl Engine {
         let Scope::Group(hash) = scope else {
             return None;
         };
-        let name = self.clients.streams.catalog.queue_of(hash)?;
+        let name = self.clients.catalog.queue_of(hash)?;
         if route.is_some_and(|it| it.groups.iter().any(|it| it.hash == hash)) {
             return None;
         }
-        let (home, partition) = self.stream_home(name);
+        let (home, partition) = stream_home(
+            name,
+            self.cluster.partitions(),
+            &self.clients.settings,
+            &self.info,
+        );
         let shard = partition.map_or(Some(home), |it| self.cluster.destination_of(it));
-        let is_loaded = self.clients.streams.leaders.find(name).is_some();
+        let is_loaded = self.streams.find(name).is_some();
         let shard = shard.filter(|it| *it != self.info.shard || is_loaded);
         Some(shard.map(|shard| {
             let group = GroupRoute {
@@ -65,12 +71,12 @@ impl Engine {
     /// Appends a group's message to the queue that has replaced it. Returns false unless this shard leads such a queue.
     #[inline(never)]
     pub(super) fn append_adopted(&mut self, message: &MessageRef<'_>, group: u64) -> bool {
-        let streams = &self.clients.streams;
-        let name = streams.catalog.queue_of(group);
-        let Some(index) = name.and_then(|it| streams.leaders.find(it)) else {
+        let name = self.clients.catalog.queue_of(group);
+        let Some(index) = name.and_then(|it| self.streams.find(it)) else {
             return false;
         };
-        self.clients.append_to_stream(index, message);
+        self.clients
+            .append_to_stream(&mut self.streams, index, message);
         true
     }
 }

@@ -25,7 +25,7 @@ impl Engine {
         self.clients.note_ack(key, ack.packet_id, now);
         self.clients.raise_acked(key, ack, Qos::AtLeastOnce);
         if ack.reason.is_error() {
-            self.refuse_leased(key, ack.packet_id);
+            self.with_streams(out, |it| it.refuse_leased(key, ack.packet_id));
         }
         self.note_ack_latency(key, ack.packet_id);
         let step = self.finish_exchange(key, ack.packet_id, Outbound::puback, now, out);

@@ -15,6 +15,7 @@ use crate::key::SessionKey;
 use crate::metrics::Discard;
 use crate::routing::{DeliveryOptions, Envelope, Receivers};
 use crate::settings::Overlap;
+use crate::streams::Streams;
 
 /// What one subscription gets of a message. The adjacent copies of a session are delivered as one.
 #[derive(Clone, Copy, Debug)]
@@ -60,7 +61,9 @@ impl Engine {
             }
             receivers.for_each(|subscriber| {
                 any = true;
-                if let Some(session) = clients.deliver_to(&subscriber, envelope, now, out) {
+                if let Some(session) =
+                    clients.deliver_to(&mut self.streams, &subscriber, envelope, now, out)
+                {
                     refused.push(session);
                 }
             });
@@ -91,7 +94,9 @@ impl Engine {
         let mut copies = Vec::with_capacity(count);
         for filter in filters() {
             filter.subscribers().for_each(|subscriber| {
-                if let Some((session, options)) = clients.options_for(&subscriber, message) {
+                if let Some((session, options)) =
+                    clients.options_for(&mut self.streams, &subscriber, message)
+                {
                     let is_written = clients.sessions.get(session).is_some_and(|it| {
                         it.is_stored()
                             && (message.qos != Qos::AtMostOnce || it.connection.is_none())
@@ -238,7 +243,9 @@ impl Engine {
                 ..member.subscription
             },
         };
-        let Some((session, options)) = self.clients.options_for(&subscriber, envelope.message())
+        let Some((session, options)) =
+            self.clients
+                .options_for(&mut self.streams, &subscriber, envelope.message())
         else {
             return false;
         };
@@ -344,12 +351,13 @@ impl Clients {
     #[inline]
     pub(crate) fn deliver_to(
         &mut self,
+        streams: &mut Streams,
         subscriber: &Subscriber,
         envelope: &mut Envelope<'_>,
         now: Instant,
         out: &mut Outputs,
     ) -> Option<SessionKey> {
-        let (session, options) = self.options_for(subscriber, envelope.message())?;
+        let (session, options) = self.options_for(streams, subscriber, envelope.message())?;
         let id = subscriber.subscription.identifier.map(Into::into);
         let options = DeliveryOptions {
             ids: id.as_slice(),
@@ -363,12 +371,13 @@ impl Clients {
     /// session has the message already.
     fn options_for(
         &mut self,
+        streams: &mut Streams,
         subscriber: &Subscriber,
         message: &MessageRef<'_>,
     ) -> Option<(SessionKey, DeliveryOptions<'static>)> {
         let no_local = subscriber.subscription.no_local;
         let Some((key, session)) = self.sessions.at_mut(subscriber.session.0) else {
-            self.append_to_stream(subscriber.session, message);
+            self.append_to_stream(streams, subscriber.session, message);
             return None;
         };
         if !self.cluster.filter_mut().admits(session.number) {

@@ -257,7 +257,7 @@ impl BacklogHandler<'_> {
 
     /// The hash of the queue that has taken the name of a group, if there is one.
     pub(super) fn adopter_of(&self, group: u64) -> Option<u64> {
-        let (index, catalog) = (self.router.index(), &self.clients.streams.catalog);
+        let (index, catalog) = (self.router.index(), &self.clients.catalog);
         catalog.names().next()?;
         let held = self.group_backlog.holders.group(group);
         let own = || Some(index.target(index.group_by_hash(group)?.into()));

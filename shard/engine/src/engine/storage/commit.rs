@@ -145,7 +145,7 @@ impl Engine {
                     self.shard_event(ShardEvent::LinkDurable(key), now, out);
                 }
                 DurableWaiter::Internal(key) => self.internal.make_ready(key),
-                DurableWaiter::Stream(index) => self.wake_stream(index),
+                DurableWaiter::Stream(index) => self.with_streams(out, |it| it.wake_leader(index)),
                 DurableWaiter::Parked => self.resume_store_waiters(out),
             }
         }

@@ -257,7 +257,8 @@ impl Engine {
             Some(Reader::Group(read)) => return self.group_backlog_read(read, answer, now, out),
             Some(Reader::Withdrawal(it)) => return self.continue_withdrawal(it, answer, now, out),
             Some(Reader::Stream(index, number, is_request)) => {
-                return self.stream_read(index, number, is_request, answer);
+                return self
+                    .with_streams(out, |it| it.handle_read(index, number, is_request, answer));
             }
             Some(Reader::Internal(key)) => {
                 return self

@@ -52,9 +52,13 @@ impl Engine {
         match &stored.kind {
             SessionKind::Client(record) => return self.restore_client(stored, record, now, out),
             SessionKind::Stream(declaration) => {
-                return self
-                    .restore_stream(stored, declaration, out)
-                    .unwrap_or_default();
+                let mut others = Vec::new();
+                if let Some(interested) =
+                    self.with_streams(out, |it| it.restore(stored, declaration))
+                {
+                    self.interest_handler().restore(&interested, &mut others);
+                }
+                return others;
             }
             SessionKind::Ended(_) => self
                 .backlog_handler()
@@ -201,11 +205,12 @@ impl Engine {
             group.set_online(index, false);
         }
         self.count_in_gauges(target);
-        if self.add_reader(
-            key,
-            subscribed.id,
-            stored.subscription.position.unwrap_or_default(),
-        ) {
+        let position = stored.subscription.position.unwrap_or_default();
+        let (catalog, router) = (&self.clients.catalog, &mut self.router);
+        if self
+            .streams
+            .add_reader((key, subscribed.id), position, catalog, router)
+        {
             return;
         }
         if let Some(group) = subscribed.id.group() {
@@ -217,13 +222,7 @@ impl Engine {
             Presence::Offline,
             self.clients.sessions.stored(key),
         );
-        for owner in self.interest_handler().owners_of(&interested) {
-            if owner == self.info.shard {
-                self.interest_handler().add_interest(&interested, owner);
-            } else {
-                others.push((owner, Restored::Interest(interested.clone())));
-            }
-        }
+        self.interest_handler().restore(&interested, others);
         if subscription.exclusive {
             let filter = target.filter().to_owned();
             let owner = self.interest_handler().exclusive_owner(&filter);

@@ -6,6 +6,7 @@ use shard_topics::{FilterKey, Holder, Interest, Mark, Presence, SessionIndex, fi
 use store_model::Number;
 use wire_message::{FilterTarget, ShardId, ShareGroup, TopicFilter};
 
+use crate::engine::Restored;
 use crate::engine::cluster::Cluster;
 use crate::interface::{InterestOptions, Interested, Outputs, RingMessage};
 use crate::routing::{Request, Rings, Router};
@@ -80,6 +81,21 @@ impl InterestHandler<'_> {
             awaited += 1;
         }
         awaited
+    }
+
+    /// Registers a recovered subscription here, and adds what its other owners must learn to `others`.
+    pub(crate) fn restore(
+        &mut self,
+        interested: &Interested,
+        others: &mut Vec<(ShardId, Restored)>,
+    ) {
+        for owner in self.owners_of(interested) {
+            if owner == self.info.shard {
+                self.add_interest(interested, owner);
+            } else {
+                others.push((owner, Restored::Interest(interested.clone())));
+            }
+        }
     }
 
     /// Withdraws a subscription from the owners of its filter.

@@ -12,6 +12,7 @@ use crate::routing::{text_as_indexed, text_of};
 /// Rewrites the stored records of existing subscriptions.
 pub(crate) struct RecordHandler<'a> {
     pub(crate) clients: &'a mut Clients,
+    pub(crate) streams: &'a crate::streams::Streams,
     pub(crate) router: &'a mut Router,
 }
 
@@ -47,7 +48,7 @@ impl RecordHandler<'_> {
 
     /// Rewrites a subscription's record to include its stream position, if it has one.
     pub(crate) fn rewrite_position(&mut self, key: SessionKey, id: SubscriptionId) {
-        if let Some(position) = self.clients.streams.readers.position((key, id)) {
+        if let Some(position) = self.streams.position(key, id) {
             self.write_position(key, id, position);
         }
     }

@@ -142,7 +142,12 @@ impl Engine {
     ) -> Option<()> {
         let progress = self.subscribing.get(key)?;
         let (session, start) = (progress.session, progress.items[position].start);
-        if !self.add_reader(session, id, StreamPosition { id: 0, start }) {
+        if !self.streams.add_reader(
+            (session, id),
+            StreamPosition { id: 0, start },
+            &self.clients.catalog,
+            &mut self.router,
+        ) {
             let awaited = self
                 .interest_handler()
                 .announce(interested, Request::Interest(key), out);
@@ -167,7 +172,7 @@ impl Engine {
             return;
         }
         self.record_handler().rewrite_position(session, id);
-        if self.start_reader(session, id, Some(key)) {
+        if self.with_streams(out, |it| it.start_reader(session, id, Some(key))) {
             self.expect_reply(key);
         }
     }
@@ -206,7 +211,7 @@ impl Engine {
         out: &mut Outputs,
     ) {
         if let (Some(group), FilterTarget::Shared(name, filter)) = (id.group(), target)
-            && self.clients.streams.catalog.source(target).is_none()
+            && self.clients.catalog.source(target).is_none()
         {
             self.backlog_handler().pull(group);
             let hash = self.router.index().group(group).hash();
@@ -394,7 +399,7 @@ impl Engine {
             self.record_handler().rewrite_position(session, id);
             let is_announced = before == Mark::Persistent && number.partition().is_none();
             // The reader of a stream or queue has announced no interest.
-            if is_announced || self.clients.streams.readers.contains((session, id)) {
+            if is_announced || self.streams.is_reader(session, id) {
                 continue;
             }
             let target = self.router.index().target(id);

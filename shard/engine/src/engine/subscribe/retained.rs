@@ -373,7 +373,9 @@ impl Engine {
                     let (here, chunk) = (self.info.shard, self.chunk_for_replay(query, now, out));
                     self.replay_handler().add_chunk(key, here, chunk, now);
                 }
-                Some(ReplayStep::Finished) => return self.resume_readers(key),
+                Some(ReplayStep::Finished) => {
+                    return self.with_streams(out, |it| it.resume_readers(key));
+                }
             }
         }
         // The budget is spent: continue in the next turn.

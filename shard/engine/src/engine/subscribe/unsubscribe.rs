@@ -43,7 +43,7 @@ impl Engine {
                 Ok(target) => self.unsubscribe(session, target, unsubscribe.user_properties, out),
             };
             if code == ReasonCode::NoSubscriptionExisted {
-                for named in self.orphaned_readers(session, text) {
+                for named in self.with_streams(out, |it| it.orphaned_readers(session, text)) {
                     let target = FilterTarget::parse(&named).expect("an indexed filter is valid");
                     code = self.unsubscribe(session, target, unsubscribe.user_properties, out);
                 }
@@ -175,7 +175,8 @@ impl Engine {
             self.event_handler().notify_system();
         }
         // Neither a reader nor a denied member has announced interest.
-        let is_unannounced = is_shared && (self.remove_reader(key, id) || is_denied);
+        let is_unannounced =
+            is_shared && (self.with_streams(out, |it| it.remove_reader(key, id)) || is_denied);
         (!is_unannounced).then_some(interested)
     }
 
@@ -201,8 +202,8 @@ impl Engine {
         let (mark, index) = (session.mark, SessionIndex(key.index()));
         let members = self.router.index_mut().group_mut(group);
         let has_changed = members.set_online(index, online);
-        if self.clients.streams.readers.contains((key, id)) {
-            self.start_reader(key, id, None);
+        if self.streams.is_reader(key, id) {
+            self.with_streams(out, |it| it.start_reader(key, id, None));
             return;
         }
         if has_changed {

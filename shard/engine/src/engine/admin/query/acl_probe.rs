@@ -50,7 +50,7 @@ impl QueryHandler<'_> {
                 Ok((AclRequest::Publish { topic, qos, retain }, false))
             }
             AclRequest::Subscribe { filter, qos } => {
-                let canonical = clients.streams.catalog.canonical(filter, &mount);
+                let canonical = clients.catalog.canonical(filter, &mount);
                 let text: &str = canonical.as_deref().unwrap_or(filter);
                 let action = RewriteAction::Subscribe;
                 let named = rewrite_and_mount(&settings.rewrite, &mount, text, action, identity);

@@ -39,7 +39,7 @@ impl Engine {
             }
             all
         });
-        self.stop_reader(key, id);
+        self.with_streams(out, |it| it.stop_reader(key, id));
         self.set_member_presence(key, id, false, out);
         if let Some(interested) = self.member_interest(key, id) {
             self.interest_handler().withdraw(&interested, out);
@@ -88,7 +88,7 @@ impl Engine {
 
     /// The interest of an offline member of a shared subscription. The reader of a stream or queue has none.
     fn member_interest(&self, key: SessionKey, id: SubscriptionId) -> Option<Interested> {
-        let is_member = id.group().is_some() && !self.clients.streams.readers.contains((key, id));
+        let is_member = id.group().is_some() && !self.streams.is_reader(key, id);
         let session = self.clients.sessions.get(key).filter(|_| is_member)?;
         let (target, stored) = (
             self.router.index().target(id),

@@ -64,7 +64,12 @@ impl Cluster {
 
 /// Partitions. A standalone broker has none.
 impl Cluster {
-    /// The partition of a client ID, or of the ID under which a stream is stored.
+    /// The number of partitions.
+    pub(crate) fn partitions(&self) -> Option<u16> {
+        Some(self.replicated.as_ref()?.partitions())
+    }
+
+    /// The partition of a client ID.
     pub(crate) fn partition_of(&self, client: &str) -> Option<PartitionId> {
         Some(self.replicated.as_ref()?.partition_of(client))
     }

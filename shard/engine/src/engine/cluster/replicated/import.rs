@@ -219,10 +219,11 @@ impl Engine {
                 }
             }
             ImportRecord::Stream(client, id, record) => {
-                let leaders = &mut self.clients.streams.leaders;
-                let index = stream_name(client.as_str()).and_then(|name| leaders.find(name));
-                if let Some(leader) = index.and_then(|index| leaders.at(index)) {
-                    leader.import(id, record, &mut self.clients.store);
+                if let Some(index) =
+                    stream_name(client.as_str()).and_then(|it| self.streams.find(it))
+                {
+                    self.streams
+                        .import(index, id, record, &mut self.clients.store);
                 }
             }
         }
@@ -240,19 +241,10 @@ impl Engine {
             self.merge_session(key, number, &imported.session, now, out);
             return None;
         }
-        let leaders = &mut self.clients.streams.leaders;
-        if let Some(index) =
-            stream_name(imported.session.client.as_str()).and_then(|name| leaders.find(name))
-        {
-            // A stream that has never had a message is replaced, so that the positions of imported readers stay valid.
+        let name = stream_name(imported.session.client.as_str());
+        if let Some(index) = name.and_then(|it| self.streams.find(it)) {
             let id = imported.session.stream.as_ref()?.id;
-            let session = leaders
-                .at(index)
-                .filter(|it| it.log.head.next == 0 && it.log.head.id != id)?
-                .log
-                .number;
-            self.clients.store.push(Operation::DropSession { session });
-            self.unload_stream(index, out);
+            self.with_streams(out, |it| it.give_way(index, id))?;
         }
         self.revoke_claim(&imported.session.client, out);
         let journal = self.clients.store.journal_mut();

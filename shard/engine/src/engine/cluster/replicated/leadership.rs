@@ -260,7 +260,7 @@ impl Engine {
     ) {
         for filter in filters {
             // The reader of a stream or queue does not get its messages from their publishers.
-            let catalog = &self.clients.streams.catalog;
+            let catalog = &self.clients.catalog;
             if FilterTarget::parse(&filter).is_ok_and(|it| catalog.source(it).is_some()) {
                 continue;
             }
@@ -445,7 +445,7 @@ impl Engine {
         state.claimant.restart_report();
         state.will_copies.await_claims(now);
         self.close_publishers(publishers.into_iter().flatten(), now, out);
-        self.reconcile_streams(out);
+        self.with_streams(out, |it| it.reconcile_all());
         self.resume_unplaced(out);
         self.backlog_handler().pull_all();
     }

@@ -88,7 +88,7 @@ impl Engine {
         self.outbox_writer().unload_outbox(lost);
         self.cluster.replication().imports.abandon(lost, out);
         self.cluster.replication().buffer_terms.end(lost, out);
-        self.unload_streams(lost, out);
+        self.with_streams(out, |it| it.unload_partitions(lost));
         self.clients.cluster.filter_mut().unload(lost);
         for answer in unloading.answers {
             self.handle_replica_store(answer, now, out);

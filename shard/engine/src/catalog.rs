@@ -186,17 +186,6 @@ pub(crate) fn named_group(text: &str) -> Option<(String, Option<&str>)> {
     Some((group, parts.next()))
 }
 
-/// Recognizes a new reader's start in Unix seconds, milliseconds or nanoseconds. A number up to `next` is an offset.
-pub(super) fn resolve_start(position: &mut StreamPosition, next: u64) {
-    let time_ms = match (position.id, position.start) {
-        (0, StreamStart::Offset(ms @ FIRST_TIME_MS..)) if ms > next => ms,
-        (0, StreamStart::Offset(seconds @ FIRST_TIME_S..)) if seconds > next => seconds * 1_000,
-        (0, StreamStart::Time(UnixMillis(us @ FIRST_TIME_US..))) => us / 1_000,
-        _ => return,
-    };
-    position.start = StreamStart::Time(UnixMillis(time_ms));
-}
-
 /// The levels of a filter below a mount point.
 fn unmounted<'a>(mut filter: &'a str, mount: &str) -> Option<&'a str> {
     for level in mount.split_inclusive('/') {
@@ -217,4 +206,15 @@ fn overlap(one: FilterRef<'_>, other: FilterRef<'_>) -> bool {
             _ => return false,
         }
     }
+}
+
+/// Recognizes a new reader's start in Unix seconds, milliseconds or nanoseconds. A number up to `next` is an offset.
+pub(crate) fn resolve_start(position: &mut StreamPosition, next: u64) {
+    let time_ms = match (position.id, position.start) {
+        (0, StreamStart::Offset(ms @ FIRST_TIME_MS..)) if ms > next => ms,
+        (0, StreamStart::Offset(seconds @ FIRST_TIME_S..)) if seconds > next => seconds * 1_000,
+        (0, StreamStart::Time(UnixMillis(us @ FIRST_TIME_US..))) => us / 1_000,
+        _ => return,
+    };
+    position.start = StreamStart::Time(UnixMillis(time_ms));
 }
