@@ -10,6 +10,7 @@ mod handlers;
 mod publish;
 mod receive;
 mod replies;
+mod retained;
 mod ring;
 mod shutdown;
 mod storage;
@@ -30,13 +31,14 @@ use self::cluster::Cluster;
 use self::fast_path::FastPathBuffers;
 use self::publish::{Broadcasts, Delayed, GroupBacklog, InternalPublishes, Shedding};
 use self::shutdown::Stopping;
-use self::subscribe::{RetainedBarrier, RetainedStore, Subscribing};
+use self::subscribe::Subscribing;
 use crate::admission::Refused;
 use crate::catalog::Catalog;
 use crate::clients::{Clients, Connection};
 use crate::interface::{GroupPick, Handover, Input, MemoryPressure, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::metrics::Counters;
+use crate::retained::{RetainedBarrier, RetainedStore};
 use crate::rng::Rng;
 use crate::routing::{MatchBudget, Rings, Router};
 use crate::settings::{ListenerId, Settings, ShardInfo};
@@ -130,7 +132,9 @@ impl Engine {
             clients: Clients::new(settings, &info, now),
             info,
         };
-        engine.arm_retained_sweep(now);
+        engine
+            .retained
+            .schedule_sweep(0, &mut engine.clients.timers, now);
         let declared = &engine.clients.settings.streams;
         if engine.info.store.is_some() && !declared.is_empty() {
             engine.clients.catalog = Catalog::new(declared, engine.info.seed);

@@ -20,6 +20,7 @@ mod key;
 pub mod limits;
 mod metrics;
 mod persistence;
+mod retained;
 mod rng;
 mod routing;
 mod rules;

@@ -117,7 +117,9 @@ impl Engine {
         self.clients.replace_settings(settings);
         let is_lenient = self.is_lenient();
         self.clients.rules.state.runner.set_lenient(is_lenient);
-        self.reconfigure_retained(now);
+        let clients = &mut self.clients;
+        self.retained
+            .reconfigure(&clients.settings.retained, &mut clients.timers, now);
         self.update_tapped_topics();
         self.clients.update_fast_path();
     }
@@ -213,7 +215,7 @@ impl Engine {
             subscriptions_shared: self.router.counts().shared,
             subscribers: self.router.counts().all - self.router.counts().shared,
             topics: filters.unwrap_or_else(|| self.router.index().filters()) as u64,
-            retained: self.retained.messages.len() as u64,
+            retained: self.retained.messages().len() as u64,
             delayed: self.delayed.len() as u64,
             routes_cached: self.router.routes().len() as u64,
             queued_messages: self.clients.queued,

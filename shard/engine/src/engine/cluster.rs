@@ -226,7 +226,7 @@ impl Engine {
             members: &self.cluster.members,
             away: self.cluster.away,
             sender: RpcSender::new(&self.cluster.members, &mut self.rings),
-            retained: &mut self.retained.messages,
+            retained: self.retained.messages_mut(),
             settings: &self.clients.settings.retained,
             journal: self.clients.store.journal_mut(),
             counters: &mut self.clients.counters,
@@ -256,7 +256,7 @@ impl Engine {
         {
             return Err(NotRetained::Fetching);
         }
-        match self.retained.messages.get(will.topic(), now) {
+        match self.retained.messages().get(will.topic(), now) {
             Some(last)
                 if last.publisher() == will.publisher() && last.received_at() > restored_until =>
             {

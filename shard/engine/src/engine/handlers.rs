@@ -9,7 +9,8 @@ use super::publish::{
     BacklogHandler, BackpressureHandler, BroadcastHandler, DelayedHandler, OutboxWriter,
     RetainHandler,
 };
-use super::subscribe::{InterestHandler, RecordHandler, ReplayHandler};
+use super::subscribe::{InterestHandler, RecordHandler};
+use crate::retained::ReplayHandler;
 
 impl Engine {
     #[inline]
@@ -149,7 +150,13 @@ impl Engine {
     #[inline]
     pub(super) const fn replay_handler(&mut self) -> ReplayHandler<'_> {
         ReplayHandler {
-            clients: &mut self.clients,
+            barrier: &mut self.retained_barrier,
+            sessions: &mut self.clients.sessions,
+            connections: &self.clients.connections,
+            store: &mut self.clients.store,
+            timers: &mut self.clients.timers,
+            settings: &self.clients.settings,
+            now: self.clients.now,
             rings: &mut self.rings,
             router: &self.router,
             info: &self.info,

@@ -9,6 +9,7 @@ use super::publish::DeliveryMode;
 use crate::interface::{
     Outputs, Publish, PublishBatch, Recipients, RingMessage, RingReply, simple_message,
 };
+use crate::routing::Request;
 use crate::routing::{EntryRest, Envelope, Written};
 
 impl Engine {
@@ -96,12 +97,23 @@ impl Engine {
             RingMessage::Publishes(all) => {
                 self.publishes_forwarded(from, all, Written::default(), now, out);
             }
-            RingMessage::RetainedBarrier(id) => self.answer_retained_barrier(from, id, now, out),
+            RingMessage::RetainedBarrier(id) => {
+                let unrouted = Box::new(self.unrouted_retained(now));
+                self.rings
+                    .push(from, RingMessage::RetainedBarrierPassed(id, unrouted), out);
+            }
             RingMessage::RetainedBarrierPassed(id, unrouted) => {
-                self.end_retained_barrier((from, id), &unrouted, now, out);
+                let Request::Retained(key) = self.rings.requests_mut().take(id) else {
+                    unreachable!("only replays send this barrier");
+                };
+                self.replay_handler()
+                    .pass_barrier(key, from, &unrouted, now);
+                self.replay_handler().end_if_finished(key);
+                self.pump(key, now, out);
             }
             RingMessage::RetainedQuery(id, query) => {
-                self.answer_retained(from, id, *query, now, out);
+                let chunk = self.chunk_for_replay(*query, now, out).map(Box::new);
+                Self::answer(from, RingReply::Retained(id, chunk), out);
             }
             RingMessage::RetainedStore(id, message, retaining, is_urgent) => {
                 let answer = match self.store_retained(&message, retaining, now, out) {

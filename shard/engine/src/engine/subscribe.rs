@@ -7,10 +7,6 @@ mod operator;
 mod options;
 mod persistent;
 mod register;
-mod retained;
-mod retained_barrier;
-mod retained_index;
-mod retained_replay;
 mod unsubscribe;
 
 use core::num::NonZeroU32;
@@ -36,10 +32,6 @@ use crate::settings::RewriteAction;
 
 pub(crate) use self::interest::InterestHandler;
 pub(crate) use self::persistent::RecordHandler;
-pub(crate) use self::retained::{Excess, RetainedStore, hold_retained};
-pub(crate) use self::retained_barrier::RetainedBarrier;
-pub(crate) use self::retained_index::RetainedIndex;
-pub(crate) use self::retained_replay::ReplayHandler;
 
 /// SUBSCRIBEs that await answers. One for each connection at the most.
 pub(crate) type Subscribing = Slab<Progress, OfSubscribe>;

@@ -179,7 +179,7 @@ impl Engine {
             {
                 return Err(NotRetained::Fetching);
             }
-            if self.retained.messages.get(message.topic, now).is_some() {
+            if self.retained.messages().get(message.topic, now).is_some() {
                 return Err(NotRetained::Superseded);
             }
         }

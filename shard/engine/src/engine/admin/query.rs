@@ -26,7 +26,6 @@ use crate::access::NEVER_AUTHORIZED;
 use crate::clients::Clients;
 use crate::engine::Engine;
 use crate::engine::publish::Delayed;
-use crate::engine::subscribe::RetainedStore;
 use crate::interface::{
     AdminQuery, AdminReply, ControlRequestId, DelayedId, GapReport, KnownGroups, ListPage, Outputs,
     PageRequest,
@@ -35,6 +34,7 @@ use crate::limits::KNOWN_GROUPS_MAX;
 use crate::limits::{ADMIN_ROWS_MAX, ADMIN_WORK_MAX};
 use crate::metrics::Discard;
 use crate::persistence::Reader;
+use crate::retained::RetainedStore;
 use crate::routing::Router;
 use crate::routing::is_placeholder;
 use crate::settings::ShardInfo;

@@ -32,11 +32,11 @@ use self::anti_entropy::AntiEntropy;
 use self::read_through::ReadThrough;
 use super::members::Members;
 use super::rpc::RpcSender;
-use crate::engine::subscribe::RetainedIndex;
 use crate::interface::{Address, Outputs};
 use crate::limits::{PINNED_REMOVALS_MAX, REMOVALS_MAX};
 use crate::metrics::Counters;
 use crate::persistence::Journal;
+use crate::retained::RetainedIndex;
 use crate::settings::{RetainedSettings, ShardInfo};
 
 pub(super) use self::read_through::Availability;

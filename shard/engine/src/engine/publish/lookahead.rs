@@ -122,7 +122,8 @@ impl Engine {
         if runs.iter().map(|(_, run)| run.packets).sum::<u32>() < 2 {
             return false;
         }
-        self.retained_barrier.begin_batch(key, &self.clients, now);
+        self.retained_barrier
+            .begin_batch(key, &self.clients.connections, now);
         let mut scratch = Vec::new();
         for (last, run) in runs {
             let Some(topic) = last.topic else { continue };

@@ -11,10 +11,10 @@ use super::delayed::DelayError;
 use crate::clients::{RetainOutcome, Run, Wait, limit};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
-use crate::engine::subscribe::Excess;
 use crate::interface::{NotRetained, Outputs, Retaining, RingMessage};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::Watermarks;
+use crate::retained::Excess;
 use crate::routing::{Envelope, Request};
 
 /// When a message is offered again that its topic's owner could not take yet.

@@ -274,7 +274,7 @@ impl Engine {
         let is_removal = message.payload().is_empty();
         if is_removal
             || message.expiry().is_past(now)
-            || self.retained.messages.set(message).is_err()
+            || self.retained.messages_mut().set(message).is_err()
         {
             self.clients.counters.messages_retained_dropped += u64::from(!is_removal);
             self.clients.store.push(Operation::DropRetained(topic));

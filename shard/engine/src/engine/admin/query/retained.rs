@@ -11,7 +11,7 @@ use crate::limits::ADMIN_BRANCH_ENTRIES_MAX;
 
 impl QueryHandler<'_> {
     pub(super) fn count_branches(&self, query: &BranchQuery, now: Instant) -> AdminReply {
-        let messages = &self.retained.messages;
+        let messages = self.retained.messages();
         AdminReply::Branches(messages.branches(query, ADMIN_BRANCH_ENTRIES_MAX, now))
     }
 

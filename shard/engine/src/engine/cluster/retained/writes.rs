@@ -8,7 +8,7 @@ use store_model::{LwwTimestamp, Operation, StoredRetained, UnixMillis};
 use wire_message::{Expiry, Instant, Message, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 
 use super::{Replicator, TopicReplica, slice_of};
-use crate::engine::subscribe::{Excess, hold_retained};
+use crate::retained::{Excess, hold_retained};
 
 /// The expiry that a stored or replicated tombstone states. This version ignores it, and 0.6.0 needs one.
 const TOMBSTONE_LIFE: Duration = Duration::from_hours(10 * 365 * 24);

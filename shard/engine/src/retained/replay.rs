@@ -2,7 +2,7 @@
 //!
 //! A replay requests a chunk, sends it as the client's window and rate allow, and then requests the next. Live publishes
 //! overtake it: a message still in the replay is dropped when a newer one on its topic is delivered, and each chunk
-//! waits at a [barrier](super::retained_barrier) for the live copies of older ones.
+//! waits at a [barrier](super::barrier) for the live copies of older ones.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -11,17 +11,22 @@ use shard_session::Delivery;
 use shard_topics::{Subscription, SubscriptionId, TopicKey};
 use wire_message::{Instant, Message, Qos, ShardId, ShardSet, TopicFilter, TopicRef};
 
-use crate::clients::{BACKOFF_MIN, Clients, RetainedReplay, is_session_state};
+use super::RetainedBarrier;
+use crate::clients::{
+    BACKOFF_MIN, Connections, RetainedReplay, Sessions, Timers, is_session_state,
+};
 use crate::interface::{Outputs, RetainedChunk, RetainedQuery, RingMessage};
-use crate::key::SessionKey;
+use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::SUPERSEDED_MAX;
-use crate::routing::text_as_indexed;
-use crate::routing::{Request, Rings, Router};
-use crate::settings::ShardInfo;
+use crate::persistence::Persistence;
+
+use crate::routing::{Request, Rings, Router, text_as_indexed};
+use crate::settings::{Settings, ShardInfo};
 
 /// What the engine must do after one step of a replay.
-pub(super) enum ReplayStep {
-    /// Ask the shards whether they have routed what precedes the chunk.
+#[derive(Debug)]
+pub(crate) enum ReplayStep {
+    /// Pass this shard's answer to the barrier.
     Barrier,
     /// Take another step.
     Continue,
@@ -29,11 +34,19 @@ pub(super) enum ReplayStep {
     Fetch(RetainedQuery),
     /// All replays are complete, so the session's stream readers may proceed.
     Finished,
+    /// If the client's rate allows it, call [`ReplayHandler::pop`] and send this.
+    Send(ConnectionKey, Delivery),
 }
 
 /// Advances the retained replays of a session.
 pub(crate) struct ReplayHandler<'a> {
-    pub(crate) clients: &'a mut Clients,
+    pub(crate) barrier: &'a mut RetainedBarrier,
+    pub(crate) sessions: &'a mut Sessions,
+    pub(crate) connections: &'a Connections,
+    pub(crate) store: &'a mut Persistence,
+    pub(crate) timers: &'a mut Timers,
+    pub(crate) settings: &'a Settings,
+    pub(crate) now: Instant,
     pub(crate) rings: &'a mut Rings,
     pub(crate) router: &'a Router,
     pub(crate) info: &'a ShardInfo,
@@ -55,7 +68,7 @@ impl ReplayHandler<'_> {
                 TopicRef::new(filter.as_str()).expect("a filter without wildcards is a topic");
             ShardSet::one(TopicKey::new(topic, self.info.seed).owner(self.info.shards))
         };
-        let Some(session) = self.clients.sessions.get_mut(key) else {
+        let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         let is_stored = session.is_stored();
@@ -74,14 +87,14 @@ impl ReplayHandler<'_> {
             backoff: None,
             superseded: BTreeSet::new(),
             is_ahead: self.info.versions.is_in_cluster(),
-            started_at: self.clients.now,
+            started_at: self.now,
             is_marked_pending: is_stored && is_session_state(&subscription),
         });
     }
 
     /// Finishes the first replay and clears its pending flag in the store.
     fn end_replay(&mut self, key: SessionKey) {
-        let Some(session) = self.clients.sessions.get_mut(key) else {
+        let Some(session) = self.sessions.get_mut(key) else {
             return;
         };
         let Some(replays) = session.replays_mut() else {
@@ -93,24 +106,19 @@ impl ReplayHandler<'_> {
         }
         if let Some(replay) = replay.filter(|replay| replay.is_marked_pending) {
             let text = text_as_indexed(self.router.index().target(replay.id), &replay.subscription);
-            self.clients.sessions.write_subscription(
-                &mut self.clients.store,
-                key,
-                &text,
-                &replay.subscription,
-                false,
-            );
+            self.sessions
+                .write_subscription(self.store, key, &text, &replay.subscription, false);
         }
     }
 
-    /// Sends one message, requests a chunk or ends a replay. Returns `None` if nothing can be done now.
-    pub(super) fn step(
+    /// Returns one message, requests a chunk or ends a replay. Returns `None` if nothing can be done now.
+    pub(crate) fn step(
         &mut self,
         key: SessionKey,
         now: Instant,
         out: &mut Outputs,
     ) -> Option<ReplayStep> {
-        let replays = self.clients.sessions.get_mut(key)?.replays_mut()?;
+        let replays = self.sessions.get_mut(key)?.replays_mut()?;
         let Some(replay) = replays.queue.front_mut() else {
             return Some(ReplayStep::Finished);
         };
@@ -119,7 +127,7 @@ impl ReplayHandler<'_> {
         } else if replay.awaits_answer() {
             return None;
         } else if let Some((until, _)) = replay.backoff.filter(|(until, _)| now < *until) {
-            self.clients.arm_session(key, until);
+            self.timers.arm_session(self.sessions, key, until);
             return None;
         } else if replay.chunk.is_empty() {
             let owner = replay.owners.iter().next()?;
@@ -134,10 +142,10 @@ impl ReplayHandler<'_> {
             let id = self.rings.register(Request::Retained(key));
             let request = RingMessage::RetainedQuery(id, Box::new(query));
             self.rings.push(owner, request, out);
-        } else if !replay.unpassed.is_empty() {
+        } else if replay.unpassed.is_empty() {
+            return self.next_message(key, now);
+        } else if self.begin_barrier(key, out) {
             return Some(ReplayStep::Barrier);
-        } else if !self.replay_one(key, now, out) {
-            return None;
         }
         Some(ReplayStep::Continue)
     }
@@ -155,9 +163,8 @@ impl ReplayHandler<'_> {
     }
 
     /// Finishes an empty replay, even if the client has disconnected.
-    pub(super) fn end_if_finished(&mut self, key: SessionKey) {
+    pub(crate) fn end_if_finished(&mut self, key: SessionKey) {
         if self
-            .clients
             .sessions
             .front_replay(key)
             .is_some_and(|it| it.is_finished())
@@ -166,7 +173,7 @@ impl ReplayHandler<'_> {
         }
     }
 
-    pub(super) fn add_chunk(
+    pub(crate) fn add_chunk(
         &mut self,
         key: SessionKey,
         from: ShardId,
@@ -174,7 +181,7 @@ impl ReplayHandler<'_> {
         now: Instant,
     ) {
         let shards = self.all_shards();
-        let Some(replay) = self.clients.sessions.front_replay(key) else {
+        let Some(replay) = self.sessions.front_replay(key) else {
             return;
         };
         replay.is_fetching = false;
@@ -198,62 +205,53 @@ impl ReplayHandler<'_> {
         replay.backoff = replay.awaits_live_copy(now).map(|it| (it, BACKOFF_MIN));
     }
 
-    /// Sends one retained message; false if the client takes no more now.
-    fn replay_one(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) -> bool {
-        let upgrade = self.clients.settings.mqtt.upgrade_qos;
-        let Some(session) = self.clients.sessions.get_mut(key) else {
-            return false;
-        };
-        let (publisher, room) = (session.publisher, session.outbound.has_room());
-        let Some(connection) = session.connection else {
-            return false;
-        };
-        let state = self.clients.connections.get(connection);
-        if state.is_none_or(|c| {
-            c.congested
-                || c.acks
-                    .as_ref()
-                    .is_some_and(|acks| acks.has_subscription_ack())
-        }) {
-            return false;
-        }
-        let Some(replay) = self.clients.sessions.front_replay(key) else {
-            return false;
-        };
-        let granted = replay.subscription.qos;
-        let Some(message) = replay.chunk.front() else {
-            return true;
-        };
-        let qos = if upgrade {
-            granted
-        } else {
-            granted.min(message.qos())
-        };
-        if qos != Qos::AtMostOnce && !room {
-            return false;
-        }
-        let (subscription, message) = (replay.subscription, Arc::clone(message));
-        let own = subscription.no_local && message.publisher() == publisher;
-        let is_wanted = !own && !message.expiry().is_past(now);
-        if is_wanted
-            && self
-                .clients
-                .is_throttled(connection, &(*message).as_ref(), now)
+    /// Returns or skips the next message of the chunk; `None` if the client takes no more now.
+    fn next_message(&mut self, key: SessionKey, now: Instant) -> Option<ReplayStep> {
+        let session = self.sessions.get_mut(key)?;
+        let (publisher, has_room) = (session.publisher, session.outbound.has_room());
+        let connection = session.connection?;
+        let state = self.connections.get(connection)?;
+        if state.congested
+            || state
+                .acks
+                .as_ref()
+                .is_some_and(|it| it.has_subscription_ack())
         {
-            return false;
+            return None;
         }
-        if let Some(replay) = self.clients.sessions.front_replay(key) {
+        let replay = self.sessions.front_replay(key)?;
+        let (subscription, message) = (replay.subscription, replay.chunk.front()?);
+        let qos = if self.settings.mqtt.upgrade_qos {
+            subscription.qos
+        } else {
+            subscription.qos.min(message.qos())
+        };
+        if qos != Qos::AtMostOnce && !has_room {
+            return None;
+        }
+        if subscription.no_local && message.publisher() == publisher
+            || message.expiry().is_past(now)
+        {
             replay.chunk.pop_front();
-        }
-        if !is_wanted {
-            return true;
+            return Some(ReplayStep::Continue);
         }
         let id: Option<u32> = subscription.identifier.map(Into::into);
         // [v5 3.3.1-8], [v311 3.3.1-8]: sent because of a subscription, so RETAIN is set.
-        let delivery = Delivery::new(message, qos, true).with_subscription_ids(id.as_slice());
-        self.clients
-            .send_delivery(key, connection, delivery, now, out);
-        true
+        let delivery = Delivery::new(Arc::clone(message), qos, true);
+        Some(ReplayStep::Send(
+            connection,
+            delivery.with_subscription_ids(id.as_slice()),
+        ))
+    }
+
+    /// Removes the message of a [`ReplayStep::Send`].
+    pub(crate) fn pop(&mut self, key: SessionKey) {
+        let replay = self.sessions.front_replay(key);
+        let sent = replay.and_then(|it| it.chunk.pop_front());
+        assert!(
+            sent.is_some(),
+            "the message that is sent is the first of its replay"
+        );
     }
 
     fn all_shards(&self) -> ShardSet {
