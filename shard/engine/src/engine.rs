@@ -30,7 +30,8 @@ use self::authorize::Recheck;
 use self::cluster::Cluster;
 use self::fast_path::FastPathBuffers;
 use self::publish::{Broadcasts, Delayed, GroupBacklog, InternalPublishes, Shedding};
-use self::shutdown::Stopping;
+use crate::stopping::Stopping;
+
 use self::subscribe::Subscribing;
 use crate::admission::Refused;
 use crate::catalog::Catalog;

@@ -25,6 +25,7 @@ mod rng;
 mod routing;
 mod rules;
 mod settings;
+mod stopping;
 mod streams;
 
 pub use access::{

@@ -24,7 +24,7 @@ use crate::routing::Request;
 impl Engine {
     /// Applies a committed partition map. Versions may be skipped, and an older one is ignored.
     pub fn set_partition_map(&mut self, map: Arc<PartitionMap>, now: Instant, out: &mut Outputs) {
-        if self.has_stopped() {
+        if self.stopping.is_over() {
             // The other nodes keep the filters of its sessions, which tell them what must wait for the next leaders.
             return;
         }

@@ -1,4 +1,11 @@
-//! The phase of a shutdown, and whether it still makes progress.
+//! Graceful shutdown: wills are published first, then all clients are disconnected, both over several turns.
+//!
+//! Meanwhile no more requests are read from connected clients, and accepted ones are acknowledged.
+//! Publishers resend the rest after the restart, or to another node.
+
+mod steps;
+#[cfg(test)]
+mod tests;
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -8,12 +15,14 @@ use wire_mqtt::{Frame, PacketType, frame};
 
 use crate::key::ConnectionKey;
 
+pub(crate) use self::steps::{AfterStep, StopStep, Workload};
+
 /// How long a shard without connections waits for work that makes no progress.
 const STALL_TIMEOUT_MIN: Duration = Duration::from_millis(500);
 
 /// The phases of a shutdown, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Phase {
+enum Phase {
     /// It has not begun.
     Running,
     /// Publishing wills, from this session index on.
@@ -36,14 +45,16 @@ pub(super) enum Phase {
 /// The state of a shard's shutdown.
 #[derive(Debug)]
 pub(crate) struct Stopping {
-    pub(super) phase: Phase,
+    phase: Phase,
+    /// The phase that follows the step that the engine is performing, if that ends this one.
+    next: Option<Phase>,
     /// Whether the driver has yet to allow disconnects.
-    pub(super) is_held: bool,
+    is_held: bool,
     /// Whether the next step is due in the next turn, without a timer.
-    pub(super) wants_turn: bool,
+    wants_turn: bool,
     /// Clients whose queues would be lost with the process, each at most once.
-    pub(super) behind: VecDeque<ConnectionKey>,
-    pub(super) stall_timeout: Duration,
+    behind: VecDeque<ConnectionKey>,
+    stall_timeout: Duration,
     began_at: Instant,
     progress: u64,
     progressed_at: Instant,
@@ -57,6 +68,7 @@ impl Stopping {
     pub(crate) const fn new() -> Self {
         Self {
             phase: Phase::Running,
+            next: None,
             is_held: false,
             wants_turn: false,
             behind: VecDeque::new(),
@@ -72,6 +84,23 @@ impl Stopping {
     #[inline]
     pub(crate) const fn has_begun(&self) -> bool {
         !matches!(self.phase, Phase::Running)
+    }
+
+    /// Keeps clients connected until [`Self::release`], and limits the wait for work that makes no progress.
+    pub(crate) const fn hold(&mut self, stall_timeout_max: Duration) {
+        (self.is_held, self.stall_timeout) = (true, stall_timeout_max);
+    }
+
+    pub(crate) const fn release(&mut self) {
+        self.is_held = false;
+    }
+
+    pub(crate) fn has_published_wills(&self) -> bool {
+        self.phase >= Phase::Held
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.phase == Phase::Over
     }
 
     /// Whether the shutdown has begun to disconnect clients.
@@ -110,40 +139,58 @@ impl Stopping {
     }
 
     /// Each connection adds a millisecond to the stall timeout, up to the driver's limit: a large shutdown has longer pauses.
-    pub(super) fn begin(&mut self, connections: usize, now: Instant) {
+    pub(crate) fn begin(&mut self, connections: usize, load: &Workload, now: Instant) {
+        assert!(!self.has_begun(), "a shard stops once");
         let wanted = STALL_TIMEOUT_MIN + Duration::from_millis(connections as u64);
         self.stall_timeout = self.stall_timeout.min(wanted);
         self.began_at = now;
+        self.enter(Phase::Publishing(0), load, now);
     }
 
-    pub(super) const fn progress(&self) -> u64 {
+    pub(crate) const fn progress(&self) -> u64 {
         self.progress
     }
 
-    pub(super) const fn record_progress(&mut self, backlog: u64, now: Instant) {
+    fn enter(&mut self, phase: Phase, load: &Workload, now: Instant) {
+        self.phase = phase;
+        self.record_progress(self.backlog(load), now);
+    }
+
+    /// A measure of the work that the current phase waits for.
+    const fn backlog(&self, load: &Workload) -> u64 {
+        match self.phase {
+            Phase::Draining(_) => load.queued,
+            // Routing a publish must lower the sum, although it can leave a batch and a deferred write.
+            _ => 3 * load.publishes as u64 + load.copies_and_writes,
+        }
+    }
+
+    const fn record_progress(&mut self, backlog: u64, now: Instant) {
         self.progress += 1;
         (self.lowest_backlog, self.progressed_at) = (backlog, now);
     }
 
-    pub(super) const fn observe(&mut self, backlog: u64, now: Instant) {
+    /// Records progress if the backlog has reached a new low.
+    pub(crate) fn observe(&mut self, load: &Workload, now: Instant) {
+        let backlog = self.backlog(load);
         if backlog < self.lowest_backlog {
             self.is_stalled = false;
             self.record_progress(backlog, now);
         }
     }
 
-    pub(super) fn time_without_progress(&self, now: Instant) -> Duration {
+    fn time_without_progress(&self, now: Instant) -> Duration {
         now.since(self.progressed_at)
     }
 
     /// Whether to go on waiting for the backlog. Later phases do not wait for one that has stalled.
-    pub(super) fn keeps_waiting(&mut self, now: Instant) -> bool {
+    fn keeps_waiting(&mut self, now: Instant) -> bool {
         self.is_stalled |= self.time_without_progress(now) >= self.stall_timeout;
         !self.is_stalled
     }
 
     /// Clients set their own pace, so they get only as long again as the shutdown has taken, plus the stall timeout.
-    pub(super) fn drain_deadline(&self, now: Instant) -> Instant {
+    fn drain_deadline(&self, now: Instant) -> Instant {
         now + now.since(self.began_at) + self.stall_timeout
     }
 }
