@@ -57,7 +57,7 @@ use wire_mqtt::{
 };
 
 use self::cluster_sessions::ClusterSessions;
-use self::gaps::Gaps;
+
 use self::generations::Generations;
 use crate::catalog::Catalog;
 
@@ -84,6 +84,7 @@ pub(crate) use self::delivery_acl::FilteredSessions;
 pub(crate) use self::denied::DeniedSubscriptions;
 pub(crate) use self::diagnostics::{Refusal, topic_of, waited};
 pub(crate) use self::expiry::expiry_reason;
+pub(crate) use self::gaps::Gaps;
 pub(crate) use self::ingress::{API_CLIENT, Author};
 pub(crate) use self::listeners::{Drain, Listeners};
 pub(crate) use self::origin::{Origin, Owner};

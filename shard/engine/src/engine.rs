@@ -29,7 +29,8 @@ use self::admin::Tracer;
 use self::authorize::Recheck;
 use self::cluster::Cluster;
 use self::fast_path::FastPathBuffers;
-use self::publish::{Broadcasts, Delayed, GroupBacklog, InternalPublishes, Shedding};
+use self::publish::{Broadcasts, Delayed, InternalPublishes, Shedding};
+use crate::group_backlog::GroupBacklog;
 use crate::stopping::Stopping;
 
 use self::subscribe::Subscribing;
@@ -350,7 +351,8 @@ impl Engine {
         let (clients, router) = (&self.clients, &self.router);
         clients.store.check_invariants();
         clients.check_invariants(|session| self.group_backlog.is_reading(session));
-        self.group_backlog.check_invariants(clients, router);
+        self.group_backlog
+            .check_invariants(&clients.sessions, &clients.connections, router);
         self.streams.check_invariants(&clients.sessions);
     }
 }

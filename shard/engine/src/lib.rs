@@ -15,6 +15,7 @@ mod admission;
 mod catalog;
 mod clients;
 mod engine;
+mod group_backlog;
 mod interface;
 mod key;
 pub mod limits;

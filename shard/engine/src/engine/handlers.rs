@@ -6,10 +6,10 @@ use super::authorize::{AclHandler, PurgeHandler, RecheckHandler};
 use super::connect::{AuthHandler, ResumeHandler, WillHandler};
 use super::events::EventHandler;
 use super::publish::{
-    BacklogHandler, BackpressureHandler, BroadcastHandler, DelayedHandler, OutboxWriter,
-    RetainHandler,
+    BackpressureHandler, BroadcastHandler, DelayedHandler, OutboxWriter, RetainHandler,
 };
 use super::subscribe::{InterestHandler, RecordHandler};
+use crate::group_backlog::BacklogHandler;
 use crate::retained::ReplayHandler;
 
 impl Engine {
@@ -167,9 +167,19 @@ impl Engine {
     pub(super) const fn backlog_handler(&mut self) -> BacklogHandler<'_> {
         BacklogHandler {
             group_backlog: &mut self.group_backlog,
-            clients: &mut self.clients,
+            sessions: &mut self.clients.sessions,
+            connections: &self.clients.connections,
+            queued: &mut self.clients.queued,
+            backpressure: &mut self.clients.backpressure,
+            store: &mut self.clients.store,
+            timers: &mut self.clients.timers,
+            counters: &mut self.clients.counters,
+            gaps: &mut self.clients.gaps,
+            catalog: &self.clients.catalog,
+            settings: &self.clients.settings,
+            now: self.clients.now,
             router: &self.router,
-            cluster: &self.cluster,
+
             info: &self.info,
         }
     }

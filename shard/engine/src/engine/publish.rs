@@ -5,18 +5,19 @@ mod adoption;
 mod allowed;
 mod api;
 mod assignment;
+mod backlog;
 mod backpressure;
 mod broadcast;
 mod delayed;
 mod delivery_ack;
 mod dispatch;
 mod fan_out;
-mod group_backlog;
+
 mod internal;
 mod job;
 mod lookahead;
 mod outbox;
-mod pages;
+
 mod redispatch;
 mod retain_or_delay;
 mod route;
@@ -40,7 +41,7 @@ pub(crate) use self::assignment::{Assignment, add_header, split_header};
 pub(crate) use self::backpressure::{BackpressureHandler, Shedding};
 pub(crate) use self::broadcast::{BroadcastHandler, Broadcasts};
 pub(crate) use self::delayed::{DelayError, Delayed, DelayedHandler, split_delay};
-pub(crate) use self::group_backlog::{BacklogHandler, GroupBacklog};
+
 pub(crate) use self::internal::{InternalPublishes, RetainHandler};
 pub(crate) use self::outbox::{OutboxRecord, OutboxWriter};
 pub(crate) use self::route::{DeliveryMode, RoutePlan, Routed, Scope};

@@ -138,7 +138,11 @@ impl Engine {
     /// Dispatches an RPC to its handler.
     pub(super) fn handle_rpc(&mut self, from: Address, rpc: Rpc, now: Instant, out: &mut Outputs) {
         match rpc {
-            Rpc::Backlog(frame) => self.handle_backlog(from, frame, now, out),
+            Rpc::Backlog(_) if self.stopping.has_begun() => {}
+            Rpc::Backlog(frame) => {
+                let step = self.backlog_handler().handle_signal(from, frame);
+                self.perform_backlog_steps(step, now, out);
+            }
             Rpc::DelayedFull(full) => self.cluster.handle_delayed_full(&full, now),
             Rpc::Picked(picked) => self.cluster.handle_picked(picked),
             Rpc::Count(count) => self.handle_count(from, &count, now, out),

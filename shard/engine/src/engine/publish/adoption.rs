@@ -4,26 +4,13 @@
 //! queues off the path of other messages.
 
 use shard_topics::{GroupRoute, GroupShard, Route};
-use wire_message::{Message, MessageRef, ShardSet};
+use wire_message::{MessageRef, ShardSet};
 
 use super::Scope;
 use crate::engine::Engine;
 use crate::streams::stream_home;
 
 impl Engine {
-    /// The hash of the queue that has replaced a group and stores the message's topic, or else that of the group.
-    pub(super) fn group_or_queue(&mut self, group: u64, message: &Message) -> u64 {
-        let (adopter, catalog) = (
-            self.backlog_handler().adopter_of(group),
-            &self.clients.catalog,
-        );
-        let stores_topic = |hash: &u64| {
-            let queue = catalog.queue_of(*hash).and_then(|it| catalog.find(it));
-            queue.is_some_and(|it| it.filter.as_ref().matches(message.topic()))
-        };
-        adopter.filter(stores_topic).unwrap_or(group)
-    }
-
     /// The route to the queue that has replaced a group, unless `route` still has members of that. The inner value is `None`
     /// while the queue is unavailable.
     #[expect(clippy::option_option, reason = "both levels are documented above")]

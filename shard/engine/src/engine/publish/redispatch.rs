@@ -12,28 +12,29 @@
 
 use std::sync::Arc;
 
-use shard_session::Delivery;
-use store_model::{Operation, StoredDelayed};
+use store_model::Operation;
 use wire_message::Message;
-use wire_mqtt::PacketId;
 
 use super::Scope;
 use crate::clients::MovedEntry;
 use crate::engine::Engine;
+use crate::group_backlog::{Taken, is_memory_only};
 use crate::interface::Outputs;
 use crate::key::{InternalKey, SessionKey};
 use crate::metrics::Discard;
 
 impl Engine {
     /// Sends a message to another member of its group, and removes its queue entry if it has one.
-    pub(super) fn redispatch(
+    pub(crate) fn redispatch(
         &mut self,
-        message: Arc<Message>,
-        group: u64,
-        entry: Option<MovedEntry>,
+        Taken {
+            message,
+            group,
+            entry,
+        }: Taken,
     ) -> InternalKey {
         self.clients.counters.delivery_redispatched += 1;
-        let group = self.group_or_queue(group, &message);
+        let group = self.backlog_handler().group_or_queue(group, &message);
         let Some(MovedEntry { place, flight }) = entry else {
             return self
                 .internal
@@ -69,70 +70,28 @@ impl Engine {
         let has_outbox = self.clients.store.journal().can_write()
             && (partition.is_some() || !self.cluster.is_replicated());
         if !stored || !has_outbox {
-            self.redispatch(Arc::clone(message), group, None);
+            let (message, entry) = (Arc::clone(message), None);
+            self.redispatch(Taken {
+                message,
+                group,
+                entry,
+            });
             return false;
         }
         self.clients.counters.delivery_redispatched += 1;
-        let group = self.group_or_queue(group, message);
+        let group = self.backlog_handler().group_or_queue(group, message);
         self.outbox_writer()
             .write_for_group(partition, group, None, message);
         true
-    }
-
-    /// Forwards an outbox record that a standalone broker has recovered.
-    pub(crate) fn recover_for_group(&mut self, stored: &StoredDelayed) {
-        self.outbox_writer()
-            .queue_record(stored.key, &stored.message, None);
-    }
-
-    /// Redispatches the unacknowledged QoS 1 deliveries of groups that `is_taken` selects.
-    pub(super) fn redispatch_sent(
-        &mut self,
-        key: SessionKey,
-        is_taken: impl Fn(&Delivery) -> bool,
-    ) -> Vec<InternalKey> {
-        let session = self.clients.sessions.get_mut(key);
-        let sent = session.map(|it| it.outbound.take_group_deliveries(is_taken));
-        let sent = sent.into_iter().flatten();
-        sent.filter_map(|(id, it)| self.redispatch_delivery(key, it, Some(id)))
-            .collect()
-    }
-
-    /// Redispatches the unsent deliveries that `is_taken` selects, which must be of groups.
-    pub(super) fn redispatch_queued(
-        &mut self,
-        key: SessionKey,
-        is_taken: impl FnMut(&Delivery) -> bool,
-    ) -> Vec<InternalKey> {
-        let Some(session) = self.clients.sessions.get_mut(key) else {
-            return Vec::new();
-        };
-        let limits = &self.clients.settings.zone(session.zone).queue;
-        let queued = session.queue.take_all(limits, is_taken);
-        self.clients.queued -= queued.len() as u64;
-        let queued = queued.into_iter();
-        queued
-            .filter_map(|it| self.redispatch_delivery(key, it, None))
-            .collect()
-    }
-
-    /// Redispatches a delivery that has been taken from a session, with its packet ID if it was in flight.
-    pub(crate) fn redispatch_delivery(
-        &mut self,
-        key: SessionKey,
-        delivery: Delivery,
-        id: Option<PacketId>,
-    ) -> Option<InternalKey> {
-        let group = self.router.group_of(&delivery)?;
-        let entry = self.clients.sessions.take_entry(key, &delivery, id);
-        Some(self.redispatch(delivery.into_message(), group, entry))
     }
 
     /// Offers the groups' messages of a session whose connection has ended. Call it before its queue is evicted.
     pub(crate) fn offer_pending(&mut self, key: SessionKey) {
         if self.clients.sessions.stored(key).is_some() {
             // Eviction would drop these messages of QoS 0.
-            self.redispatch_queued(key, is_memory_only);
+            for taken in self.backlog_handler().take_queued(key, is_memory_only) {
+                self.redispatch(taken);
+            }
         }
         self.backlog_handler().hold_pending(key);
     }
@@ -164,13 +123,14 @@ impl Engine {
         if session.is_drained() && session.outbound.is_empty() && !never_loaded {
             return false;
         }
-        let mut items = self.redispatch_sent(key, is_memory_only);
-        items.extend(self.redispatch_queued(key, is_memory_only));
-        for item in items {
+        let mut all = self.backlog_handler().take_sent(key, is_memory_only);
+        all.extend(self.backlog_handler().take_queued(key, is_memory_only));
+        for taken in all {
+            let item = self.redispatch(taken);
             self.internal.set_discard_reason(item, reason);
         }
         if !is_stored {
-            self.discard_begun(key);
+            self.backlog_handler().discard_begun(key);
             return false;
         }
         let Some(queries) = self.backlog_handler().keep_queue(key, reason) else {
@@ -184,25 +144,4 @@ impl Engine {
         }
         true
     }
-
-    /// Discards the QoS 2 deliveries of groups that have begun, for a session that ends and is not stored.
-    fn discard_begun(&mut self, key: SessionKey) {
-        let Some(session) = self.clients.sessions.get_mut(key) else {
-            return;
-        };
-        let begun = session.outbound.in_flight();
-        let begun = begun.filter(|(_, it)| it.is_some_and(Delivery::is_group_qos2));
-        let ids: Vec<_> = begun.map(|(id, _)| id).collect();
-        for id in &ids {
-            session.outbound.pubrec(*id, true, self.clients.now);
-        }
-        let (counters, lost) = (&mut self.clients.counters, ids.len() as u64);
-        counters.delivery_dropped += lost;
-        counters.delivery_dropped_session_ended += lost;
-        counters.discard(Discard::GroupQos2, lost, session.client.as_str());
-    }
-}
-
-fn is_memory_only(delivery: &Delivery) -> bool {
-    delivery.has_group() && delivery.record().is_none()
 }

@@ -254,7 +254,10 @@ impl Engine {
                 let reply = AdminReply::Stored(Box::new(answer), self.info.clock);
                 return out.control(ControlOutput::Reply { id: request, reply });
             }
-            Some(Reader::Group(read)) => return self.group_backlog_read(read, answer, now, out),
+            Some(Reader::Group(read)) => {
+                let step = self.backlog_handler().handle_answer(read, answer);
+                return self.perform_backlog_steps(step, now, out);
+            }
             Some(Reader::Withdrawal(it)) => return self.continue_withdrawal(it, answer, now, out),
             Some(Reader::Stream(index, number, is_request)) => {
                 return self

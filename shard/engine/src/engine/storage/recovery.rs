@@ -285,7 +285,9 @@ impl Engine {
     /// Call it on any one shard.
     pub fn restore_delayed(&mut self, stored: StoredDelayed, now: Instant) {
         if stored.key.due == Due::Now(Forward::Group) {
-            return self.recover_for_group(&stored);
+            self.outbox_writer()
+                .queue_record(stored.key, &stored.message, None);
+            return;
         }
         let Due::At(due) = stored.key.due else {
             return self.recover_will(&stored, now);

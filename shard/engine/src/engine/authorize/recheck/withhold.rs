@@ -142,7 +142,8 @@ impl Engine {
         } else {
             Discard::NotSubscribed
         };
-        if let Some(item) = self.redispatch_delivery(key, delivery, id) {
+        if let Some(taken) = self.backlog_handler().take(key, delivery, id) {
+            let item = self.redispatch(taken);
             self.internal.set_discard_reason(item, reason);
         }
     }

@@ -123,8 +123,7 @@ impl Engine {
     fn send_route(&mut self, waiter: RouteWaiter, pinned: &PinnedRoute, out: &mut Outputs) {
         match waiter {
             RouteWaiter::Backlog { group, leaving } => {
-                self.backlog_handler()
-                    .handle_route(group, leaving, Some(pinned));
+                self.members_found(group, leaving, pinned);
             }
             RouteWaiter::Connection(key) => {
                 if let Some(connection) = self.clients.connections.get_mut(key) {

@@ -62,7 +62,7 @@ impl BacklogHandler<'_> {
     ) -> Option<Vec<(u64, TopicName, u32)>> {
         self.hold_pending(key);
         let groups = self.group_backlog.holders.groups_of(Holder::Session(key));
-        let session = self.clients.sessions.get(key)?;
+        let session = self.sessions.get(key)?;
         let disk = session.disk.as_ref();
         // Only the store knows the QoS of the entries, which decides whether a timeout has lost anything.
         let needs_search = disk
@@ -101,7 +101,7 @@ impl BacklogHandler<'_> {
                 let group = group_hash(name.as_str(), filter.as_str(), self.info.seed);
                 let holder = Holder::Ended(stored.number);
                 self.group_backlog.holders.insert(group, target, holder);
-                self.check_at(group, self.clients.now + START_DELAY);
+                self.check_at(group, self.now + START_DELAY);
                 is_member = true;
             }
         }
@@ -120,9 +120,9 @@ impl BacklogHandler<'_> {
         let record = Operation::PutSession(Box::new(PutSession {
             session,
             client: client.clone(),
-            kind: SessionKind::Ended(Some(self.clients.store.clock().at(self.clients.now))),
+            kind: SessionKind::Ended(Some(self.store.clock().at(self.now))),
         }));
-        self.clients.store.end_session(client.clone(), record);
+        self.store.end_session(client.clone(), record);
         let ended = EndedSession {
             client,
             reason,
@@ -157,7 +157,7 @@ impl BacklogHandler<'_> {
             return;
         };
         let begun: u64 = groups.iter().map(|it| it.begun).sum();
-        let (counters, client) = (&mut self.clients.counters, ended.client.as_str());
+        let (counters, client) = (self.counters, ended.client.as_str());
         counters.delivery_dropped += count;
         counters.delivery_dropped_session_ended += count;
         let harmless = if ended.reason == Discard::SessionTimeout {
@@ -169,10 +169,8 @@ impl BacklogHandler<'_> {
         counters.discard(Discard::SessionExpired, harmless, client);
         counters.discard(Discard::GroupQos2, begun, client);
         for entries in groups {
-            self.clients
-                .gaps
-                .count_for_group(entries.group, entries.movable);
+            self.gaps.count_for_group(entries.group, entries.movable);
         }
-        self.clients.store.push(Operation::DropSession { session });
+        self.store.push(Operation::DropSession { session });
     }
 }

@@ -4,7 +4,7 @@ use shard_topics::SubscriptionId;
 use store_model::Number;
 
 use super::{GroupBacklog, Holder};
-use crate::clients::Clients;
+use crate::clients::{Connections, Sessions};
 use crate::key::SessionKey;
 use crate::routing::Router;
 
@@ -15,13 +15,18 @@ impl GroupBacklog {
     }
 
     /// Asserts that members agree with their sessions, and that every held message has an owner that will pass it on.
-    pub(crate) fn check_invariants(&self, clients: &Clients, router: &Router) {
-        check_members(clients, router);
+    pub(crate) fn check_invariants(
+        &self,
+        sessions: &Sessions,
+        connections: &Connections,
+        router: &Router,
+    ) {
+        check_members(sessions, connections, router);
         self.holders.check_invariants();
         for holder in self.holders.all() {
             let exists = match holder {
                 Holder::Ended(session) => self.keeps(session),
-                Holder::Session(key) => clients.sessions.contains(key),
+                Holder::Session(key) => sessions.contains(key),
             };
             assert!(exists, "{holder:?} holds messages, but has no queue");
         }
@@ -35,11 +40,11 @@ impl GroupBacklog {
     }
 }
 
-fn check_members(clients: &Clients, router: &Router) {
+fn check_members(sessions: &Sessions, connections: &Connections, router: &Router) {
     for id in router.index().group_ids() {
         let group = router.index().group(id);
         for (position, member) in group.members().iter().enumerate() {
-            let session = clients.sessions.at(member.session.0);
+            let session = sessions.at(member.session.0);
             let (key, session) = session.expect("a member has a session");
             assert!(
                 session
@@ -54,7 +59,7 @@ fn check_members(clients: &Clients, router: &Router) {
             );
             assert!(
                 member.online == session.connection.is_some()
-                    || member.online && is_being_resumed(clients, key),
+                    || member.online && is_being_resumed(connections, key),
                 "{} is online in its groups exactly while it is connected",
                 session.client
             );
@@ -63,9 +68,9 @@ fn check_members(clients: &Clients, router: &Router) {
 }
 
 /// During a takeover, a member stays online until the new connection is accepted or closed.
-fn is_being_resumed(clients: &Clients, key: SessionKey) -> bool {
-    let connections = clients.connections.iter();
+fn is_being_resumed(connections: &Connections, key: SessionKey) -> bool {
     connections
+        .iter()
         .filter_map(|(_, it)| it.pending.as_ref())
         .any(|it| it.resumed_session == Some(key))
 }

@@ -11,7 +11,7 @@ use crate::interface::Address;
 
 /// What a pull sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PullStep {
+pub(super) enum PullStep {
     /// Ask all shards whether they hold messages of this group.
     Probe(u64),
     /// Request a page.

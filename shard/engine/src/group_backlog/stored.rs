@@ -1,13 +1,12 @@
 //! Reading the stored queue of an offline or ended member, to redispatch what waits there for one shared subscription.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 
 use store_model::{Answer, FlightStage, Number, QueueChunk, Read};
-use wire_message::{Instant, Message, Qos};
+use wire_message::{Instant, Qos};
 use wire_mqtt::PacketId;
 
-use super::{BacklogHandler, Holder, OFFER_INTERVAL, PageRequest};
+use super::{BacklogHandler, Holder, OFFER_INTERVAL, PageRequest, Taken};
 use crate::clients::MovedEntry;
 use crate::key::SessionKey;
 use crate::persistence::Reader;
@@ -63,15 +62,15 @@ struct PageRead {
 }
 
 /// The result of reading a page.
-pub(crate) struct StoredPage {
-    pub(crate) request: PageRequest,
+pub(super) struct StoredPage {
+    pub(super) request: PageRequest,
     /// The group's messages, each with its entry. `None` if the read failed.
-    pub(crate) messages: Option<Vec<(Arc<Message>, MovedEntry)>>,
+    pub(super) messages: Option<Vec<Taken>>,
 }
 
 impl BacklogHandler<'_> {
     /// Begins to read a page; false if the session is busy.
-    pub(crate) fn start_read(
+    pub(super) fn start_read(
         &mut self,
         request: PageRequest,
         holder: Holder,
@@ -83,7 +82,7 @@ impl BacklogHandler<'_> {
         }
         let mut generation = 0;
         if let Holder::Session(key) = holder
-            && let Some(member) = self.clients.sessions.get_mut(key)
+            && let Some(member) = self.sessions.get_mut(key)
         {
             let disk = member.disk_mut();
             if disk.is_reading_page || disk.is_loaded {
@@ -102,8 +101,7 @@ impl BacklogHandler<'_> {
         };
         reads.last_id += 1;
         reads.pages.insert(reads.last_id, read);
-        self.clients
-            .store
+        self.store
             .queue_read(Reader::Group(reads.last_id), Read::Flights { session });
         true
     }
@@ -113,8 +111,7 @@ impl BacklogHandler<'_> {
         let reads = &mut self.group_backlog.reads;
         reads.last_id += 1;
         reads.remainders.insert(reads.last_id, session);
-        self.clients
-            .store
+        self.store
             .queue_read(Reader::Group(reads.last_id), Read::Measure { session });
     }
 
@@ -131,7 +128,7 @@ impl BacklogHandler<'_> {
     }
 
     /// Handles the store's reply. Returns a page once it is complete.
-    pub(crate) fn handle_read(&mut self, id: u64, answer: Answer) -> Option<StoredPage> {
+    pub(super) fn handle_read(&mut self, id: u64, answer: Answer) -> Option<StoredPage> {
         if let Some(session) = self.group_backlog.reads.remainders.remove(&id) {
             if let Answer::Measured {
                 entries,
@@ -143,7 +140,7 @@ impl BacklogHandler<'_> {
             {
                 self.delete_ended(session, (entries + inflight, qos0), &groups);
             } else {
-                let due = self.clients.now + OFFER_INTERVAL;
+                let due = self.now + OFFER_INTERVAL;
                 self.group_backlog.reads.failed.push_back((due, session));
                 self.arm_timer(due);
             }
@@ -153,7 +150,7 @@ impl BacklogHandler<'_> {
         let (request, session) = (read.request, read.session);
         let mut messages = Some(Vec::new());
         if let Holder::Session(key) = read.holder {
-            let disk = self.clients.sessions.disk_of(key);
+            let disk = self.sessions.disk_of(key);
             if !disk.is_some_and(|it| it.is_reading_page && it.generation == read.generation) {
                 return Some(StoredPage { request, messages });
             }
@@ -172,12 +169,11 @@ impl BacklogHandler<'_> {
                 let after = scan.after;
                 scan.has_changed &= after.is_some();
                 self.group_backlog.reads.pages.insert(id, read);
-                self.clients
-                    .store
+                self.store
                     .queue_read(Reader::Group(id), Read::Queue { session, after });
                 return None;
             }
-            (Some(_), Answer::Queue(chunk)) => messages = Some(self.take_page(&read, chunk)),
+            (Some(_), Answer::Queue(chunk)) => messages = Some(self.take_entries(&read, chunk)),
             (Some(_), _) => messages = None,
             (None, _) => {}
         }
@@ -188,7 +184,7 @@ impl BacklogHandler<'_> {
     }
 
     /// Takes the group's entries, except those that were sent with QoS 2, \[v5 4.8.2-4\], \[v5 4.8.2-5\].
-    fn take_page(&mut self, read: &PageRead, chunk: QueueChunk) -> Vec<(Arc<Message>, MovedEntry)> {
+    fn take_entries(&mut self, read: &PageRead, chunk: QueueChunk) -> Vec<Taken> {
         let group = read.request.group;
         let key = match read.holder {
             Holder::Ended(_) => None,
@@ -202,21 +198,20 @@ impl BacklogHandler<'_> {
             if entry.queued.group.is_none_or(|hash| hash.get() != group)
                 || entry.is_shared
                 || is_sent && entry.queued.qos == Qos::ExactlyOnce
-                || key.is_some_and(|key| self.clients.sessions.has_moved(key, entry.number.0))
+                || key.is_some_and(|key| self.sessions.has_moved(key, entry.number.0))
             {
                 continue;
             }
             if let Some(key) = key {
-                self.clients.sessions.uncount_entry(
-                    key,
-                    &entry,
-                    is_sent,
-                    &mut self.clients.store,
-                    &mut self.clients.queued,
-                );
+                self.sessions
+                    .uncount_entry(key, &entry, is_sent, self.store, self.queued);
             }
             let flight = flight.copied();
-            messages.push((entry.message, MovedEntry { place, flight }));
+            messages.push(Taken {
+                message: entry.message,
+                group,
+                entry: Some(MovedEntry { place, flight }),
+            });
         }
         if let Some(scan) = self.group_backlog.holders.scan_mut(group, read.holder) {
             // A scan ends with a read that takes nothing, so that the group is still known when this page moves.
@@ -229,14 +224,11 @@ impl BacklogHandler<'_> {
     }
 
     fn finish_read(&mut self, key: SessionKey) {
-        if let Some(disk) = self.clients.sessions.disk_of(key) {
+        if let Some(disk) = self.sessions.disk_of(key) {
             disk.cancel_page_read();
         }
-        self.clients.sessions.free_empty_stored_state(
-            key,
-            &mut self.clients.store,
-            &mut self.clients.queued,
-        );
-        self.clients.backpressure.recheck(key);
+        self.sessions
+            .free_empty_stored_state(key, self.store, self.queued);
+        self.backpressure.recheck(key);
     }
 }

@@ -10,7 +10,7 @@ use crate::key::SessionKey;
 
 /// The owner of a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Holder {
+pub(super) enum Holder {
     /// A stored session that has ended. These sort first.
     Ended(Number),
     /// A member, or a session that has unsubscribed with messages left.
