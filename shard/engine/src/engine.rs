@@ -32,8 +32,8 @@ use self::fast_path::FastPathBuffers;
 use self::publish::{Broadcasts, Delayed, InternalPublishes, Shedding};
 use crate::group_backlog::GroupBacklog;
 use crate::stopping::Stopping;
+use crate::subscribing::Subscribing;
 
-use self::subscribe::Subscribing;
 use crate::admission::Refused;
 use crate::catalog::Catalog;
 use crate::clients::{Clients, Connection};

@@ -28,6 +28,7 @@ mod rules;
 mod settings;
 mod stopping;
 mod streams;
+mod subscribing;
 
 pub use access::{
     Access, AclAction, AclRequest, AclRules, AuthDecision, Certificate, ClientAttributes, Closed,

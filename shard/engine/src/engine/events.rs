@@ -267,12 +267,6 @@ impl EventHandler<'_> {
         self.info.versions.has_system()
     }
 
-    /// Shares this shard's number of `$SYS` subscriptions with the other shards.
-    pub(super) fn notify_system(&self) {
-        let count = self.router.counts().system;
-        self.info.versions.set_system(self.info.shard, count);
-    }
-
     /// Publishes a `$SYS` event, unless the client ID is invalid in a topic.
     fn notify(&mut self, key: SessionKey, notice: Option<Notice>) {
         let (Some((event, fields)), Some(session)) = (notice, self.clients.sessions.get(key))

@@ -8,9 +8,10 @@ use super::events::EventHandler;
 use super::publish::{
     BackpressureHandler, BroadcastHandler, DelayedHandler, OutboxWriter, RetainHandler,
 };
-use super::subscribe::{InterestHandler, RecordHandler};
+use super::subscribe::InterestHandler;
 use crate::group_backlog::BacklogHandler;
 use crate::retained::ReplayHandler;
+use crate::subscribing::SubscriptionHandler;
 
 impl Engine {
     #[inline]
@@ -196,11 +197,16 @@ impl Engine {
     }
 
     #[inline]
-    pub(super) const fn record_handler(&mut self) -> RecordHandler<'_> {
-        RecordHandler {
-            streams: &self.streams,
-            clients: &mut self.clients,
+    pub(super) const fn subscription_handler(&mut self) -> SubscriptionHandler<'_> {
+        SubscriptionHandler {
+            subscribing: &mut self.subscribing,
+            sessions: &mut self.clients.sessions,
             router: &mut self.router,
+            store: &mut self.clients.store,
+            streams: &mut self.streams,
+            catalog: &self.clients.catalog,
+            settings: &self.clients.settings,
+            info: &self.info,
         }
     }
 }

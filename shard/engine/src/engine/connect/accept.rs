@@ -14,12 +14,12 @@ use crate::access::{Granted, UserKey};
 use crate::clients::{Identity, Origin, Placeholders, Session, UNARMED};
 use crate::engine::Engine;
 use crate::engine::cluster::SessionEvent;
-use crate::engine::subscribe::Requested;
 use crate::interface::Outputs;
 use crate::key::{ConnectionKey, SessionKey};
 use crate::persistence::QueuedPacket as Waiting;
 use crate::routing::index;
 use crate::settings::{Durability, Zone};
+use crate::subscribing::Requested;
 
 /// A client that may connect.
 pub(super) struct Accepted<'a> {

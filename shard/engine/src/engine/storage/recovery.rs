@@ -200,28 +200,17 @@ impl Engine {
                 subscription,
             );
         }
-        if let Some(group) = subscribed.id.group() {
-            let group = self.router.index_mut().group_mut(group);
-            group.set_online(index, false);
-        }
-        self.count_in_gauges(target);
         let position = stored.subscription.position.unwrap_or_default();
-        let (catalog, router) = (&self.clients.catalog, &mut self.router);
-        if self
-            .streams
-            .add_reader((key, subscribed.id), position, catalog, router)
-        {
+        let Some(interested) =
+            self.subscription_handler()
+                .add(key, subscribed.id, target, position)
+        else {
             return;
-        }
+        };
         if let Some(group) = subscribed.id.group() {
             self.backlog_handler().hold(key, group);
         }
-        let interested = Interested::new(
-            target,
-            mark,
-            Presence::Offline,
-            self.clients.sessions.stored(key),
-        );
+
         self.interest_handler().restore(&interested, others);
         if subscription.exclusive {
             let filter = target.filter().to_owned();

@@ -41,7 +41,8 @@ impl Engine {
                 count += 1;
             }
             if let Some(position) = reader.stored_position().filter(|it| Some(*it) != before) {
-                self.record_handler().write_position(key, id, position);
+                self.subscription_handler()
+                    .write_position(key, id, position);
             }
         }
         self.clients.watch_window(key);

@@ -3,16 +3,16 @@
 //! For an offline session, the reply waits as a SUBACK would.
 
 use shard_topics::Subscription;
-use store_model::{ClientSession, StreamStart};
+use store_model::ClientSession;
 use wire_message::{FilterTarget, Instant};
 use wire_mqtt::{ReasonCode, UserProperties};
 
-use super::{Item, Progress, Reply, Requested};
-use crate::clients::Identity;
+use crate::clients::{Clients, Identity};
 use crate::engine::Engine;
 use crate::interface::{AdminReply, AdminSubscription, ControlRequestId, CopyOutcome, Outputs};
 use crate::key::{SessionKey, SubscribeKey};
 use crate::settings::RewriteAction;
+use crate::subscribing::{Barriers, Item, Reply, Requested, SubscribeRequest};
 
 impl Engine {
     /// Subscribes a client. Returns `None` if the reply follows later.
@@ -30,13 +30,30 @@ impl Engine {
             text: &request.filter,
             subscription: request.subscription,
         };
+        let item = self
+            .clients
+            .with_identity(key, request.record.clone(), |clients| {
+                clients.check_subscription(key, requested, Ok(()), None)
+            });
         if let Some(connection) = self.clients.sessions.connection_of(key) {
-            let code = self.subscribe_for_operator(connection, key, requested, now, out);
+            let (text, mut code) = (item.text().to_owned(), item.code());
+            self.start_subscribing(
+                (connection, key),
+                (Reply::None, false),
+                vec![item],
+                now,
+                out,
+            );
+            // An exclusive claim may still be pending on another shard.
+            if let Ok(target @ (FilterTarget::Plain(_) | FilterTarget::Shared(..))) =
+                FilterTarget::parse(&text)
+                && !code.is_error()
+                && !self.subscription_handler().has(key, target)
+            {
+                code = ReasonCode::QuotaExceeded;
+            }
             return Some(AdminReply::Subscribed(Some(code)));
         }
-        let item = self.with_identity(key, request.record.clone(), |engine| {
-            engine.check_subscription(key, requested, Ok(()), None)
-        });
         let held = self.subscribe_offline(key, Reply::Operator(id), vec![item], out);
         self.handle_subscribe_reply(held, now, out);
         None
@@ -56,8 +73,8 @@ impl Engine {
         };
         self.broadcast_handler().catch_up(key, out);
         let before = self.clients.store.journal().operations();
-        let named = self.with_identity(key, record, |engine| {
-            engine.clients.name(key, filter, RewriteAction::Subscribe)
+        let named = self.clients.with_identity(key, record, |clients| {
+            clients.name(key, filter, RewriteAction::Subscribe)
         });
         let reply = AdminReply::Subscribed(Some(match FilterTarget::parse(&named) {
             Err(_) => ReasonCode::TopicFilterInvalid,
@@ -83,43 +100,15 @@ impl Engine {
         out: &mut Outputs,
     ) -> SubscribeKey {
         let qos_max = self.clients.mqtt_of(key).connect.qos_max;
-        let items = filters.iter().map(|(text, subscription)| {
-            let checked = self.check_target(key, text);
-            Item {
-                text: text.clone(),
-                subscription: Subscription {
-                    qos: subscription.qos.min(qos_max),
-                    exclusive: matches!(checked, Ok(FilterTarget::Exclusive(_))),
-                    ..*subscription
-                },
-                code: checked.err().unwrap_or(ReasonCode::Success),
-                replay: None,
-                start: StreamStart::default(),
-            }
-        });
-        let items = items.collect();
+        let check = self.clients.filter_check(key);
+        let items = filters
+            .iter()
+            .map(|(text, it)| check.copied_item(text, *it, qos_max))
+            .collect();
         self.subscribe_offline(key, Reply::Copy(id, outcome), items, out)
     }
 
-    /// Replies to the control plane once the subscriptions are durable.
-    #[cold]
-    pub(super) fn answer_operator(
-        &mut self,
-        id: ControlRequestId,
-        progress: &Progress,
-        out: &mut Outputs,
-    ) {
-        let reply = if let Reply::Copy(_, outcome) = progress.reply {
-            let refused = progress.items.iter().filter(|it| it.code.is_error());
-            AdminReply::SessionCopied(outcome, refused.map(|it| it.text.clone()).collect())
-        } else {
-            AdminReply::Subscribed(progress.items.first().map(|it| it.code))
-        };
-        self.clients
-            .reply_when_durable(id, reply, self.clients.store.waits_written(), out);
-    }
-
-    /// Registers all filters in this turn, so that no client resumes the session with a part of them, or without their ACL check.
+    /// Registers all filters of an offline session.
     fn subscribe_offline(
         &mut self,
         session: SessionKey,
@@ -128,21 +117,39 @@ impl Engine {
         out: &mut Outputs,
     ) -> SubscribeKey {
         self.broadcast_handler().catch_up(session, out);
-        let (started, is_stored) = (items.len(), self.clients.sessions.stored(session).is_some());
-        let key = self.subscribing.insert(Progress {
+        let is_stored = self.clients.sessions.stored(session).is_some();
+        let barriers = Barriers {
+            replicated: is_stored && self.cluster.is_replicated(),
+            routing: !is_stored,
+        };
+        let request = SubscribeRequest {
             connection: None,
             session,
             reply,
             items,
-            started,
-            awaited: 1,
-            skips_barrier: is_stored,
-            needs_stored_barrier: is_stored && self.cluster.is_replicated(),
-        });
-        for position in 0..started {
-            self.start_item(key, position, out);
-        }
+        };
+        let key = self.subscribing.begin(request, barriers);
+        self.start_items(key, out);
         key
+    }
+}
+
+impl Clients {
+    /// Replies to the control plane once the subscriptions are durable.
+    #[cold]
+    pub(super) fn answer_operator(
+        &mut self,
+        id: ControlRequestId,
+        request: &SubscribeRequest,
+        out: &mut Outputs,
+    ) {
+        let reply = if let Reply::Copy(_, outcome) = request.reply {
+            let refused = request.items.iter().filter(|it| it.code().is_error());
+            AdminReply::SessionCopied(outcome, refused.map(|it| it.text().into()).collect())
+        } else {
+            AdminReply::Subscribed(request.items.first().map(Item::code))
+        };
+        self.reply_when_durable(id, reply, self.store.waits_written(), out);
     }
 
     /// Runs `read` while an offline session has the user name and mount point of its record.
@@ -152,7 +159,7 @@ impl Engine {
         record: Option<Box<ClientSession>>,
         read: impl FnOnce(&Self) -> T,
     ) -> T {
-        let session = self.clients.sessions.get_mut(key);
+        let session = self.sessions.get_mut(key);
         let Some((session, record)) = session.filter(|it| it.connection.is_none()).zip(record)
         else {
             return read(self);
@@ -163,7 +170,7 @@ impl Engine {
             ..Identity::default()
         });
         let result = read(self);
-        if let Some(session) = self.clients.sessions.get_mut(key) {
+        if let Some(session) = self.sessions.get_mut(key) {
             session.set_identity(Identity::default());
         }
         result

@@ -1,7 +1,7 @@
 //! UNSUBSCRIBE, and the end of all subscriptions with their session.
 
 use shard_rules::Signal;
-use shard_topics::{GroupId, Mark, SessionIndex, SubscriptionId};
+use shard_topics::{Mark, SessionIndex, SubscriptionId};
 use wire_message::{FilterTarget, Instant};
 use wire_mqtt::{
     Packet, ReasonCode, ReasonCodes, ReasonProperties, Unsuback, Unsubscribe, UserProperties,
@@ -11,7 +11,6 @@ use crate::engine::Engine;
 use crate::engine::receive::Step;
 use crate::interface::{Interested, Outputs, Violation};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::routing::{is_system, text_as_indexed};
 use crate::settings::RewriteAction;
 
 impl Engine {
@@ -90,40 +89,17 @@ impl Engine {
         let (mark, is_denied) = (session.mark, self.clients.filtered.is_denied(key, id));
         self.event_handler()
             .notify_unsubscribed(key, id, (target, properties));
-        // With or without `$exclusive/`, a filter names the same subscription. Its record has the spelling of the SUBSCRIBE.
-        if let Some(subscription) = self.router.subscription(id, key) {
-            let text = text_as_indexed(self.router.index().target(id), &subscription);
-            self.clients
-                .sessions
-                .write_unsubscription(&mut self.clients.store, key, text.into());
-        }
+        self.subscription_handler().delete_record(key, id);
         if let Some(group) = id.group() {
-            self.leave_group(key, group);
+            let hash = self.subscription_handler().leave_group(key, group);
+            self.backlog_handler().check_now(hash);
         }
         self.end_subscription(key, id, mark, out);
-        if let Some(session) = self.clients.sessions.get_mut(key) {
-            session.subscriptions.remove(id.to_bits());
-            session.update_tenant();
-            if let Some(replays) = session.replays_mut() {
-                replays.remove(id);
-            }
-        }
+        self.subscription_handler().forget(key, id);
         if is_denied {
             self.purge_queue(key);
         }
         ReasonCode::Success
-    }
-
-    /// Keeps the deliveries of a leaving member in their group, which has them until they are acknowledged.
-    fn leave_group(&mut self, key: SessionKey, group: GroupId) {
-        let bits = group.to_bits();
-        let hash = self.router.group_hash(bits);
-        if let Some(session) = self.clients.sessions.get_mut(key) {
-            session.outbound.leave_group(bits, hash);
-            let limits = &self.clients.settings.zone(session.zone).queue;
-            session.queue.leave_group(bits, hash, limits);
-        }
-        self.backlog_handler().check_now(hash);
     }
 
     /// Removes a subscription from the index and withdraws it from its owners.
@@ -151,32 +127,20 @@ impl Engine {
         mark: Mark,
         out: &mut Outputs,
     ) -> Option<Interested> {
-        let index = SessionIndex(key.index());
-        let presence = super::presence(self.router.is_online_member(id, key));
-        let target = self.router.index().target(id);
-        let is_wildcard = super::counts_as_wildcard(target);
-        let interested = Interested::new(target, mark, presence, self.clients.sessions.stored(key));
         let is_denied = self.clients.filtered.is_denied(key, id);
         if let Some(denied) = self.clients.filtered.denied_mut(key) {
-            denied.untrack(id, target.filter());
+            denied.untrack(id, self.router.index().target(id).filter());
             self.clients.stop_denying(key, id);
         }
-        let removed = self.router.index_mut().unsubscribe(id, index)?;
-        if is_wildcard && let Some(session) = self.clients.sessions.get_mut(key) {
-            session.subscriptions.count_wildcard(-1);
-        }
-        if removed.subscription.exclusive {
+        let (interested, was_exclusive) = self.subscription_handler().remove(key, id, mark)?;
+        if was_exclusive {
+            let (filter, index) = (interested.filter.clone(), SessionIndex(key.index()));
             self.interest_handler()
-                .release_exclusive(interested.filter.clone(), index, out);
-        }
-        let (is_shared, is_system) = (id.group().is_some(), is_system(interested.filter.as_ref()));
-        self.router.count_unsubscribed(is_shared, is_system);
-        if is_system {
-            self.event_handler().notify_system();
+                .release_exclusive(filter, index, out);
         }
         // Neither a reader nor a denied member has announced interest.
-        let is_unannounced =
-            is_shared && (self.with_streams(out, |it| it.remove_reader(key, id)) || is_denied);
+        let is_unannounced = id.group().is_some()
+            && (self.with_streams(out, |it| it.remove_reader(key, id)) || is_denied);
         (!is_unannounced).then_some(interested)
     }
 
@@ -196,23 +160,15 @@ impl Engine {
         online: bool,
         out: &mut Outputs,
     ) {
-        let Some((group, session)) = id.group().zip(self.clients.sessions.get(key)) else {
+        let Some(group) = id.group().filter(|_| self.clients.sessions.contains(key)) else {
             return;
         };
-        let (mark, index) = (session.mark, SessionIndex(key.index()));
-        let members = self.router.index_mut().group_mut(group);
-        let has_changed = members.set_online(index, online);
+        let change = self.subscription_handler().set_online(key, group, online);
         if self.streams.is_reader(key, id) {
             self.with_streams(out, |it| it.start_reader(key, id, None));
             return;
         }
-        if has_changed {
-            let interested = Interested::new(
-                self.router.index().target(id),
-                mark,
-                super::presence(online),
-                self.clients.sessions.stored(key),
-            );
+        if let Some(interested) = change {
             self.interest_handler().send_presence(&interested, out);
         }
         if online {
