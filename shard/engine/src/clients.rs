@@ -41,6 +41,8 @@ mod stored_rules;
 
 mod tap;
 mod tenants;
+#[cfg(test)]
+pub(crate) mod tests;
 mod timer;
 mod window;
 mod zones;
@@ -62,7 +64,7 @@ use self::generations::Generations;
 use crate::catalog::Catalog;
 
 use self::diagnostics::Diagnostics;
-use self::memory::MemoryGuard;
+
 use self::persistent::{Eviction, Writing};
 use self::session_ids::SessionIds;
 
@@ -87,7 +89,9 @@ pub(crate) use self::expiry::expiry_reason;
 pub(crate) use self::gaps::Gaps;
 pub(crate) use self::ingress::{API_CLIENT, Author};
 pub(crate) use self::listeners::{Drain, Listeners};
+pub(crate) use self::memory::MemoryGuard;
 pub(crate) use self::origin::{Origin, Owner};
+pub(crate) use self::park::resume;
 pub(crate) use self::pending::{
     Authorization, Authorized, EnhancedAuth, PendingPacket, Prefetching, ResumeCheck, Wait,
 };

@@ -7,7 +7,8 @@
 //!
 //! A module imports only earlier ones: `key`, [`limits`], `rng`, `metrics`, `admission` (connection limits, overload), `access`
 //! (policy, ACL cache), `rules`, `settings`, `interface` (inputs, outputs, ring messages), `persistence` (journal, durability),
-//! `streams`, `routing` (subscriptions, routes, rings), `clients` (connections, sessions), and `engine`, which has the protocol handlers
+//! `catalog` (declared streams), `routing` (subscriptions, routes, rings) and `clients` (connections, sessions). The components
+//! `streams`, `retained`, `group_backlog`, `stopping` and `subscribing` follow. `engine` calls them, and has the protocol handlers
 //! and all `impl Engine` blocks. Start with [`RingMessage`], then [`Engine`].
 
 mod access;

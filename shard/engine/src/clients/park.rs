@@ -4,6 +4,7 @@ use core::time::Duration;
 
 use wire_message::Instant;
 
+use super::Connections;
 use super::{Clients, Wait};
 use crate::admission::Cost;
 use crate::interface::{Output, Outputs};
@@ -124,16 +125,27 @@ impl Clients {
 
     /// Has the driver feed the front packet again, if it waits for `wait`.
     pub(crate) fn resume(&mut self, key: ConnectionKey, wait: Wait, out: &mut Outputs) {
-        let Some(connection) = self.connections.get_mut(key) else {
-            return;
-        };
-        if let Some(pending) = connection.pending.as_mut()
-            && pending.waiting == Some(wait)
-        {
-            pending.waiting = None;
-            // Restart keep-alive: the connection was not read while parked.
-            connection.keep_alive.packet_received(self.now);
-            out.actions.push(Output::Resume { connection: key });
-        }
+        resume(&mut self.connections, key, wait, self.now, out);
+    }
+}
+
+/// See [`Clients::resume`].
+pub(crate) fn resume(
+    connections: &mut Connections,
+    key: ConnectionKey,
+    wait: Wait,
+    now: Instant,
+    out: &mut Outputs,
+) {
+    let Some(connection) = connections.get_mut(key) else {
+        return;
+    };
+    if let Some(pending) = connection.pending.as_mut()
+        && pending.waiting == Some(wait)
+    {
+        pending.waiting = None;
+        // Restart keep-alive: the connection was not read while parked.
+        connection.keep_alive.packet_received(now);
+        out.actions.push(Output::Resume { connection: key });
     }
 }

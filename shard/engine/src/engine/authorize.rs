@@ -19,7 +19,6 @@ use crate::interface::{
 use crate::key::{ConnectionKey, SessionKey};
 use crate::settings::RewriteAction;
 
-pub(crate) use self::purge::PurgeHandler;
 pub(crate) use self::recheck::{Recheck, RecheckHandler};
 
 impl Clients {

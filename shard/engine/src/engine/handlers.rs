@@ -2,7 +2,7 @@
 
 use super::Engine;
 use super::admin::{QueryHandler, TraceHandler};
-use super::authorize::{AclHandler, PurgeHandler, RecheckHandler};
+use super::authorize::{AclHandler, RecheckHandler};
 use super::connect::{AuthHandler, ResumeHandler, WillHandler};
 use super::events::EventHandler;
 use super::publish::{
@@ -48,15 +48,6 @@ impl Engine {
         TraceHandler {
             tracer: &mut self.tracer,
             clients: &mut self.clients,
-            info: &self.info,
-        }
-    }
-
-    #[inline]
-    pub(super) const fn purge_handler(&mut self) -> PurgeHandler<'_> {
-        PurgeHandler {
-            clients: &mut self.clients,
-            router: &mut self.router,
             info: &self.info,
         }
     }
@@ -122,7 +113,14 @@ impl Engine {
     #[inline]
     pub(super) const fn backpressure_handler(&mut self) -> BackpressureHandler<'_> {
         BackpressureHandler {
-            clients: &mut self.clients,
+            backpressure: &mut self.clients.backpressure,
+            sessions: &mut self.clients.sessions,
+            connections: &mut self.clients.connections,
+            timers: &mut self.clients.timers,
+            store: &self.clients.store,
+            memory: &self.clients.memory,
+            settings: &self.clients.settings,
+            now: self.clients.now,
             rings: &mut self.rings,
             router: &self.router,
             info: &self.info,

@@ -92,7 +92,7 @@ impl SubscriptionHandler<'_> {
             .router
             .index_mut()
             .subscribe(target, index, subscription);
-        let id = subscribed.id;
+        let (id, is_online) = (subscribed.id, state.connection.is_some());
         state.add_subscription(id, counts_as_wildcard(target));
         if let Some(replays) = state.replays_mut() {
             replays.replace(id);
@@ -102,7 +102,13 @@ impl SubscriptionHandler<'_> {
             let claim = self.change_kind(session, target, &former, &subscription);
             return Some((session, Registration::Replaced(id), claim));
         }
-        let interested = self.add(session, id, target, StreamPosition { id: 0, start });
+        let interested = self.add(
+            session,
+            id,
+            target,
+            is_online,
+            StreamPosition { id: 0, start },
+        );
         Some((session, Registration::Added(id, interested), None))
     }
 
@@ -112,10 +118,10 @@ impl SubscriptionHandler<'_> {
         key: SessionKey,
         id: SubscriptionId,
         target: FilterTarget<'_>,
+        is_online: bool,
         position: StreamPosition,
     ) -> Option<Interested> {
-        let session = self.sessions.get(key)?;
-        let (mark, is_online) = (session.mark, session.connection.is_some());
+        let mark = self.sessions.get(key)?.mark;
         if let Some(group) = id.group().filter(|_| !is_online) {
             let members = self.router.index_mut().group_mut(group);
             members.set_online(SessionIndex(key.index()), false);

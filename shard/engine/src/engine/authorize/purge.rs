@@ -13,28 +13,19 @@ use crate::clients::{Clients, Session};
 use crate::key::SessionKey;
 use crate::metrics::Discard;
 use crate::routing::Router;
-use crate::settings::ShardInfo;
 
-/// Drops the pending messages that a client may no longer receive.
-pub(crate) struct PurgeHandler<'a> {
-    pub(crate) clients: &'a mut Clients,
-    pub(crate) router: &'a mut Router,
-    pub(crate) info: &'a ShardInfo,
-}
-
-impl PurgeHandler<'_> {
+impl Clients {
     /// Drops the messages queued in memory that match none of the session's subscriptions. MQTT 5.0
     /// section 3.10.4 allows this for messages that have not been sent. Returns those of shared subscriptions instead,
     /// and those of the groups in which it is denied.
-    pub(crate) fn purge(&mut self, key: SessionKey) -> Vec<Delivery> {
-        let ((index, matches), seed) = (self.router.index_and_matches(), self.info.seed);
-        let clients = &mut *self.clients;
-        let Some(session) = clients.sessions.get_mut(key) else {
+    pub(crate) fn purge(&mut self, key: SessionKey, router: &mut Router) -> Vec<Delivery> {
+        let ((index, matches), seed) = (router.index_and_matches(), self.seed);
+        let Some(session) = self.sessions.get_mut(key) else {
             return Vec::new();
         };
         let (subscriptions, number) = (&session.subscriptions, session.number);
-        let limits = &clients.settings.zone(session.zone).queue;
-        let filtered = &clients.filtered;
+        let limits = &self.settings.zone(session.zone).queue;
+        let filtered = &self.filtered;
         let dropped = session.queue.take_all(limits, |delivery| {
             let topic = TopicKey::new(delivery.message().topic(), seed);
             filtered.is_denied_member(key, delivery.group())
@@ -42,14 +33,14 @@ impl PurgeHandler<'_> {
                     subscriptions.contains(id.to_bits())
                 })
         });
-        clients.queued -= dropped.len() as u64;
+        self.queued -= dropped.len() as u64;
         let (returned, dropped): (Vec<_>, Vec<_>) =
             dropped.into_iter().partition(Delivery::has_group);
-        clients.counters.count_revoked(dropped.len());
+        self.counters.count_revoked(dropped.len());
         let acknowledged = dropped.iter().filter(|it| it.qos() != Qos::AtMostOnce);
-        clients.discard(key, Discard::NotSubscribed, acknowledged.count() as u64);
+        self.discard(key, Discard::NotSubscribed, acknowledged.count() as u64);
         for delivery in &dropped {
-            clients.write_removal(number, delivery, None);
+            self.write_removal(number, delivery, None);
         }
         returned
     }
@@ -58,32 +49,36 @@ impl PurgeHandler<'_> {
     /// the client may not subscribe to. A client that merely unsubscribed still gets them,
     /// \[v5 3.10.4-3\]. Also withdraws those that a denied or filtered subscription may not receive. Returns the QoS 1 deliveries of
     /// shared subscriptions instead.
-    pub(crate) fn withdraw_unauthorized(&mut self, key: SessionKey) -> Vec<(PacketId, Delivery)> {
-        let Some(session) = self.clients.sessions.get(key) else {
+    pub(crate) fn withdraw_unauthorized(
+        &mut self,
+        key: SessionKey,
+        router: &mut Router,
+    ) -> Vec<(PacketId, Delivery)> {
+        let Some(session) = self.sessions.get(key) else {
             return Vec::new();
         };
-        let ((index, matches), seed) = (self.router.index_and_matches(), self.info.seed);
-        let (clients, subscriptions) = (&*self.clients, &session.subscriptions);
+        let ((index, matches), seed) = (router.index_and_matches(), self.seed);
+        let subscriptions = &session.subscriptions;
         let unauthorized = session.outbound.in_flight().filter_map(|(id, delivery)| {
             let delivery = delivery?;
             let topic = delivery.message().topic();
-            if let Some(reason) = clients.withholding_reason(key, topic, delivery.group()) {
+            if let Some(reason) = self.withholding_reason(key, topic, delivery.group()) {
                 return Some((id, reason));
             }
             let topic_key = TopicKey::new(topic, seed);
             let is_allowed = matches_subscription(index, topic_key, matches, |id| {
                 subscriptions.contains(id.to_bits())
-            }) || clients.may_receive(key, session, topic, delivery.qos());
+            }) || self.may_receive(key, session, topic, delivery.qos());
             (!is_allowed).then_some((id, Discard::NotSubscribed))
         });
         let unauthorized: Vec<(PacketId, Discard)> = unauthorized.collect();
         let mut returned = Vec::new();
         for (id, reason) in unauthorized {
-            if let Some(delivery) = self.clients.withdraw(key, id) {
+            if let Some(delivery) = self.withdraw(key, id) {
                 returned.push((id, delivery));
             } else {
-                self.clients.counters.count_revoked(1);
-                self.clients.discard(key, reason, 1);
+                self.counters.count_revoked(1);
+                self.discard(key, reason, 1);
             }
         }
         returned

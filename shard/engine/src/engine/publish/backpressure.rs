@@ -6,12 +6,16 @@ use shard_session::Overflow;
 use shard_topics::SubscriptionId;
 use wire_message::{Instant, Qos, ShardId, TopicFilter};
 
-use crate::clients::{ActiveBlock, Clients, Wait};
+use crate::clients::{
+    ActiveBlock, Backpressure, Clients, Connections, MemoryGuard, Session, Sessions, Timers, Wait,
+    resume,
+};
 use crate::interface::{Block, BlockNotice, Outputs, RingMessage};
 use crate::key::SessionKey;
 use crate::limits::BLOCKING_FILTERS_MAX;
+use crate::persistence::Persistence;
 use crate::routing::{Rings, Router};
-use crate::settings::ShardInfo;
+use crate::settings::{Settings, ShardInfo};
 
 /// Why a client with a large backlog is disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,40 +29,12 @@ pub(crate) enum Shedding {
 }
 
 impl Clients {
-    /// How a session's queue blocks publishers, if at all. For hysteresis, a block lasts until a
-    /// sixteenth of the limit is free.
-    fn block_by(&self, key: SessionKey, is_blocking: bool) -> Option<Block> {
-        let session = self.sessions.get(key)?;
-        let limits = &self.settings.zone(session.zone).queue;
-        let reaches =
-            |amount: u64, bound: u64| amount >= bound - if is_blocking { bound / 16 } else { 0 };
-        match limits.overflow {
-            Overflow::Backpressure => {
-                let (_, bytes) = session.queue.qos12_totals();
-                // Pages of a stored queue are in memory whatever the pressure.
-                let mark = limits.memory_bytes_max;
-                let mark = if session.is_stored() {
-                    mark
-                } else {
-                    self.memory.bound(mark)
-                };
-                (reaches(bytes, mark) && session.connection.is_some()).then_some(Block::Pause)
-            }
-            Overflow::RefusePublisher => {
-                let ((length, bytes), quota) = (session.queued(), self.store.quota());
-                let is_full = reaches(length, limits.messages_max.into())
-                    || reaches(bytes, limits.bytes_max_of(session.is_stored()))
-                    || quota.is_full_for(session.queue_length(quota))
-                        && session.is_subject_to_quota(limits);
-                is_full.then_some(Block::Refuse)
-            }
-            Overflow::DropNewest | Overflow::DropOldest | Overflow::Refuse => None,
-        }
-    }
-
     /// A session's queue has grown: it may block publishers from the end of this call on.
     pub(crate) fn note_growth(&mut self, key: SessionKey) {
-        if self.block_by(key, false).is_some() && !self.backpressure.is_blocking(key) {
+        let session = self.sessions.get(key);
+        let block =
+            session.and_then(|it| block_of(it, &self.settings, &self.memory, &self.store, false));
+        if block.is_some() && !self.backpressure.is_blocking(key) {
             self.backpressure.check(key);
         }
     }
@@ -66,7 +42,14 @@ impl Clients {
 
 /// Announces to all shards which sessions block publishers.
 pub(crate) struct BackpressureHandler<'a> {
-    pub(crate) clients: &'a mut Clients,
+    pub(crate) backpressure: &'a mut Backpressure,
+    pub(crate) sessions: &'a mut Sessions,
+    pub(crate) connections: &'a mut Connections,
+    pub(crate) timers: &'a mut Timers,
+    pub(crate) store: &'a Persistence,
+    pub(crate) memory: &'a MemoryGuard,
+    pub(crate) settings: &'a Settings,
+    pub(crate) now: Instant,
     pub(crate) rings: &'a mut Rings,
     pub(crate) router: &'a Router,
     pub(crate) info: &'a ShardInfo,
@@ -76,12 +59,15 @@ impl BackpressureHandler<'_> {
     /// Begins and ends the blocks of the sessions that have changed in this call.
     /// Stops at a slow consumer, which the caller must disconnect before it calls again.
     pub(crate) fn poll(&mut self, now: Instant, out: &mut Outputs) -> Option<SessionKey> {
-        while let Some(key) = self.clients.backpressure.changed.pop() {
-            let active = self.clients.backpressure.blocks.get(&key);
+        while let Some(key) = self.backpressure.changed.pop() {
+            let active = self.backpressure.blocks.get(&key);
             let active = active.map(|active| (active.notice.block, active.deadline));
-            match (active, self.clients.block_by(key, active.is_some())) {
+            let block = self.sessions.get(key).and_then(|it| {
+                block_of(it, self.settings, self.memory, self.store, active.is_some())
+            });
+            match (active, block) {
                 (Some((was, deadline)), Some(is)) if was == is && now < deadline => {
-                    self.clients.arm_session(key, deadline);
+                    self.timers.arm_session(self.sessions, key, deadline);
                 }
                 (Some((Block::Pause, _)), Some(Block::Pause)) => return Some(key),
                 // A continuing refusal is announced again, since the filters may have changed.
@@ -98,21 +84,28 @@ impl BackpressureHandler<'_> {
         now: Instant,
         out: &mut Outputs,
     ) {
-        let former = self.clients.backpressure.blocks.remove(&key);
+        let former = self.backpressure.blocks.remove(&key);
         if let Some(block) = block {
             let notice = BlockNotice {
                 filters: self.blocking_filters(key),
                 block,
                 is_on: true,
             };
-            let deadline = now + self.clients.mqtt_of(key).queue.slow_consumer_timeout;
-            self.clients.arm_session(key, deadline);
+            let zone = self.sessions.get(key).map(|it| it.zone).unwrap_or_default();
+            let deadline = now + self.settings.zone(zone).queue.slow_consumer_timeout;
+            self.timers.arm_session(self.sessions, key, deadline);
             self.announce_block(&notice, out);
             let active = ActiveBlock { notice, deadline };
-            self.clients.backpressure.blocks.insert(key, active);
+            self.backpressure.blocks.insert(key, active);
             // Its acknowledgements may be stuck behind its own paused publish.
-            if let Some(connection) = self.clients.sessions.connection_of(key) {
-                self.clients.resume(connection, Wait::Subscriber, out);
+            if let Some(connection) = self.sessions.connection_of(key) {
+                resume(
+                    self.connections,
+                    connection,
+                    Wait::Subscriber,
+                    self.now,
+                    out,
+                );
             }
         }
         if let Some(ActiveBlock { mut notice, .. }) = former {
@@ -123,7 +116,7 @@ impl BackpressureHandler<'_> {
 
     /// The filters through which a session gets QoS 1 and 2. Other members serve the groups of one that is offline.
     fn blocking_filters(&self, key: SessionKey) -> Arc<[TopicFilter]> {
-        let Some(session) = self.clients.sessions.get(key) else {
+        let Some(session) = self.sessions.get(key) else {
             return Arc::new([]);
         };
         let is_blocking = |id: &SubscriptionId| {
@@ -151,8 +144,50 @@ impl BackpressureHandler<'_> {
 
     /// A session of this or another shard blocks publishers, or no longer does.
     pub(crate) fn apply_block(&mut self, notice: &BlockNotice, out: &mut Outputs) {
-        for connection in self.clients.backpressure.apply(notice) {
-            self.clients.resume(connection, Wait::Subscriber, out);
+        for connection in self.backpressure.apply(notice) {
+            resume(
+                self.connections,
+                connection,
+                Wait::Subscriber,
+                self.now,
+                out,
+            );
         }
+    }
+}
+
+/// How a session's queue blocks publishers, if at all. For hysteresis, a block lasts until a
+/// sixteenth of the limit is free.
+fn block_of(
+    session: &Session,
+    settings: &Settings,
+    memory: &MemoryGuard,
+    store: &Persistence,
+    is_blocking: bool,
+) -> Option<Block> {
+    let limits = &settings.zone(session.zone).queue;
+    let reaches =
+        |amount: u64, bound: u64| amount >= bound - if is_blocking { bound / 16 } else { 0 };
+    match limits.overflow {
+        Overflow::Backpressure => {
+            let (_, bytes) = session.queue.qos12_totals();
+            // Pages of a stored queue are in memory whatever the pressure.
+            let mark = limits.memory_bytes_max;
+            let mark = if session.is_stored() {
+                mark
+            } else {
+                memory.bound(mark)
+            };
+            (reaches(bytes, mark) && session.connection.is_some()).then_some(Block::Pause)
+        }
+        Overflow::RefusePublisher => {
+            let ((length, bytes), quota) = (session.queued(), store.quota());
+            let is_full = reaches(length, limits.messages_max.into())
+                || reaches(bytes, limits.bytes_max_of(session.is_stored()))
+                || quota.is_full_for(session.queue_length(quota))
+                    && session.is_subject_to_quota(limits);
+            is_full.then_some(Block::Refuse)
+        }
+        Overflow::DropNewest | Overflow::DropOldest | Overflow::Refuse => None,
     }
 }

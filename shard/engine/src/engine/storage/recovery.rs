@@ -203,7 +203,7 @@ impl Engine {
         let position = stored.subscription.position.unwrap_or_default();
         let Some(interested) =
             self.subscription_handler()
-                .add(key, subscribed.id, target, position)
+                .add(key, subscribed.id, target, false, position)
         else {
             return;
         };

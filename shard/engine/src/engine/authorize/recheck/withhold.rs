@@ -118,7 +118,7 @@ impl Engine {
             self.recheck_handler().retry_later(key, since, now);
         }
         if self.clients.has_topic_restrictions(key) {
-            for (id, delivery) in self.purge_handler().withdraw_unauthorized(key) {
+            for (id, delivery) in self.clients.withdraw_unauthorized(key, &mut self.router) {
                 self.return_to_group(key, delivery, Some(id));
             }
             self.purge_queue(key);
@@ -127,7 +127,7 @@ impl Engine {
 
     /// Removes the queued messages of subscriptions that have ended, and returns those of denied members to their groups.
     pub(crate) fn purge_queue(&mut self, key: SessionKey) {
-        for delivery in self.purge_handler().purge(key) {
+        for delivery in self.clients.purge(key, &mut self.router) {
             self.return_to_group(key, delivery, None);
         }
     }
