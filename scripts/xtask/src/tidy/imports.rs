@@ -16,8 +16,17 @@ const ORDERS: &[(&str, &str)] = &[
     ),
     (
         "shard/engine",
-        "key limits rng metrics admission access rules settings interface persistence streams routing clients engine",
+        "key limits rng metrics admission access rules settings interface persistence catalog routing clients streams retained group_backlog stopping subscribing engine",
     ),
+];
+
+/// The engine's components, which borrow single fields of `Clients`.
+const COMPONENTS: [&str; 5] = [
+    "streams",
+    "retained",
+    "group_backlog",
+    "stopping",
+    "subscribing",
 ];
 
 pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
@@ -25,6 +34,22 @@ pub(super) fn check(tree: &Tree, findings: &mut Vec<Finding>) {
         check_crate(tree, folder, order, findings);
     }
     check_engine_impls(tree, findings);
+    check_components(tree, findings);
+}
+
+/// Checks that no component names `Clients`.
+fn check_components(tree: &Tree, findings: &mut Vec<Finding>) {
+    for (file, source) in tree.rust().filter(|(file, _)| !file.is_test()) {
+        let path = file.path.strip_prefix("shard/engine/src/");
+        let module = path.and_then(|path| path.split(['/', '.']).next());
+        if module.is_some_and(|module| COMPONENTS.contains(&module)) {
+            let uses = tokens(&source.code)
+                .into_iter()
+                .filter(|it| it.1 == "Clients");
+            let message = "a component borrows the fields that it uses, not `Clients`";
+            findings.extend(uses.map(|(line, _)| Finding::line(&file.path, line, message)));
+        }
+    }
 }
 
 /// Checks that `impl Engine` appears only below `engine/`.
@@ -202,6 +227,23 @@ mod tests {
         let expected = "shard/engine/src/clients/a.rs:2: `impl Engine` belongs below `engine/`";
         assert_eq!(
             crate::tidy::findings_of(check_engine_impls, &files),
+            [expected]
+        );
+    }
+
+    #[test]
+    fn a_component_that_names_clients_is_found() {
+        let files = [
+            ("shard/engine/src/engine/a.rs", "impl Clients {}"),
+            ("shard/engine/src/streams/tests.rs", "fn a(_: &Clients) {}"),
+            (
+                "shard/engine/src/streams.rs",
+                "/// Clients.\nfn a(_: &Clients) {}",
+            ),
+        ];
+        let expected = "shard/engine/src/streams.rs:2: a component borrows the fields that it uses, not `Clients`";
+        assert_eq!(
+            crate::tidy::findings_of(check_components, &files),
             [expected]
         );
     }
