@@ -430,8 +430,8 @@ impl BacklogHandler<'_> {
     pub(crate) fn prefer_idle(&self, group: u64, strategy: Strategy, picked: Member) -> Member {
         let position = self.group_backlog.pulls.receiver(group);
         let receiver = position.and_then(|it| online_members(self.router, group).get(it));
-        let load = |member| load(self.sessions, self.connections, member);
-        let is_better = |it: &&_| load(*it) < load(&picked);
+        let load = |member: &Member| load(self.sessions, self.connections, member);
+        let is_better = |it: &&Member| load(it) < load(&picked);
         *receiver
             .filter(|_| !strategy.pins())
             .filter(is_better)

@@ -158,11 +158,11 @@ impl Stopping {
 
     /// A measure of the work that the current phase waits for.
     const fn backlog(&self, load: &Workload) -> u64 {
-        match self.phase {
-            Phase::Draining(_) => load.queued,
-            // Routing a publish must lower the sum, although it can leave a batch and a deferred write.
-            _ => 3 * load.publishes as u64 + load.copies_and_writes,
+        if matches!(self.phase, Phase::Draining(_)) {
+            return load.queued;
         }
+        // Routing a publish must lower the sum, although it can leave a batch and a deferred write.
+        3 * load.publishes as u64 + load.copies_and_writes
     }
 
     const fn record_progress(&mut self, backlog: u64, now: Instant) {

@@ -9,7 +9,6 @@ use wire_message::{Instant, Message, Qos, ShardId, ShardSet, TopicFilter, TopicN
 
 use super::Clients;
 use crate::interface::Unrouted;
-use crate::key::SessionKey;
 use crate::limits::SUPERSEDED_MAX;
 
 /// A session's retained replays in subscription order, at most one per subscription.

@@ -50,7 +50,7 @@ impl Tables {
         let connection =
             is_connected.then(|| connections.insert(Connection::new(ListenerId(0), peer, NOW)));
         let key = self.clients.insert(Session {
-            client: ClientId::from(client),
+            client: ClientId::new(client),
             connection,
             publisher: self.clients.publisher_id(client),
             subscriptions: Subscriptions::new(),

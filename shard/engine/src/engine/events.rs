@@ -11,7 +11,7 @@ use shard_session::Negotiated;
 use shard_topics::{Subscription, SubscriptionId};
 use store_model::{ClientSession, StoredSession};
 use wire_message::{
-    Expiry, FilterRef, FilterTarget, Message, MessageRef, Provenance, PublisherId, Qos, TopicRef,
+    Expiry, FilterTarget, Message, MessageRef, Provenance, PublisherId, Qos, TopicRef,
 };
 use wire_mqtt::{Connect, DisconnectProperties, SubscribeProperties, UserProperties};
 
@@ -20,6 +20,7 @@ use crate::clients::{Clients, Connection, EventClient};
 use crate::interface::{Cause, SampledDrop};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::routing::Router;
+use crate::routing::text_of;
 use crate::settings::ShardInfo;
 
 /// A message about a client below `$SYS`: the last level of its topic, and the fields that are particular to it.

@@ -171,27 +171,16 @@ impl Engine {
         let mut fan_out = FanOut::new((run.packets, run.count), &first, &run.origin, topic);
         clients.counters.messages_publish += u64::from(run.count);
         run.count_in(&mut clients.counters, first.qos);
+        let (streams, refused) = (&mut *self.streams, &mut self.refused);
         if !is_stored {
-            clients.deliver_run(
-                &mut fan_out,
-                receivers,
-                &mut self.streams,
-                &mut self.refused,
-                out,
-            );
+            clients.deliver_run(&mut fan_out, receivers, streams, refused, out);
         }
         let may_await_nodes =
             !is_local && first.qos != Qos::AtMostOnce && self.cluster.is_replicated();
         if is_stored || may_await_nodes || retained.is_some() || run.has_ack_queue {
             let mut waits = retained.cloned().unwrap_or_default();
             if is_stored {
-                waits.join(&clients.store_run(
-                    &fan_out,
-                    receivers,
-                    &mut self.streams,
-                    &mut self.refused,
-                    out,
-                ));
+                waits.join(&clients.store_run(&fan_out, receivers, streams, refused, out));
             } else if may_await_nodes && clients.is_strict(key) {
                 let expect = |entry| self.cluster.expect_receipt(entry, Some(key), clients.now);
                 rings.await_collected(&route.shards, expect, &mut waits);

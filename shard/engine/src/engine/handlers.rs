@@ -89,7 +89,7 @@ impl Engine {
     }
 
     #[inline]
-    pub(super) const fn delayed_handler(&mut self) -> DelayedHandler<'_> {
+    pub(super) fn delayed_handler(&mut self) -> DelayedHandler<'_> {
         DelayedHandler {
             delayed: &mut self.delayed,
             store: &mut self.clients.store,
@@ -111,7 +111,7 @@ impl Engine {
     }
 
     #[inline]
-    pub(super) const fn backpressure_handler(&mut self) -> BackpressureHandler<'_> {
+    pub(super) fn backpressure_handler(&mut self) -> BackpressureHandler<'_> {
         BackpressureHandler {
             backpressure: &mut self.clients.backpressure,
             sessions: &mut self.clients.sessions,
@@ -147,7 +147,7 @@ impl Engine {
     }
 
     #[inline]
-    pub(super) const fn replay_handler(&mut self) -> ReplayHandler<'_> {
+    pub(super) fn replay_handler(&mut self) -> ReplayHandler<'_> {
         ReplayHandler {
             barrier: &mut self.retained_barrier,
             sessions: &mut self.clients.sessions,
@@ -163,7 +163,7 @@ impl Engine {
     }
 
     #[inline]
-    pub(super) const fn backlog_handler(&mut self) -> BacklogHandler<'_> {
+    pub(super) fn backlog_handler(&mut self) -> BacklogHandler<'_> {
         BacklogHandler {
             group_backlog: &mut self.group_backlog,
             sessions: &mut self.clients.sessions,
@@ -195,7 +195,7 @@ impl Engine {
     }
 
     #[inline]
-    pub(super) const fn subscription_handler(&mut self) -> SubscriptionHandler<'_> {
+    pub(super) fn subscription_handler(&mut self) -> SubscriptionHandler<'_> {
         SubscriptionHandler {
             subscribing: &mut self.subscribing,
             sessions: &mut self.clients.sessions,

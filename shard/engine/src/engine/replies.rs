@@ -6,6 +6,7 @@ use super::Engine;
 use crate::interface::{Outputs, RingReply};
 use crate::persistence::Watermarks;
 use crate::routing::Request;
+use crate::streams::StreamHandler;
 
 impl Engine {
     pub(super) fn handle_ring_reply(
@@ -73,7 +74,9 @@ impl Engine {
         match request {
             Request::Interest(key) => self.handle_subscribe_reply(key, now, out),
             Request::Ignored => {}
-            Request::Stream => self.with_streams(out, |it| it.confirm_filter()),
+            Request::Stream => {
+                self.with_streams(out, |it: &mut StreamHandler<'_>| it.confirm_filter())
+            }
             Request::Claim(..)
             | Request::Retained(_)
             | Request::Route(_)

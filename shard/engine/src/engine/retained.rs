@@ -30,7 +30,7 @@ impl Engine {
         match change {
             Some(RetainedChange::Write(message)) => self.write_retained(&message, now),
             Some(RetainedChange::Delete) => {
-                _ = self.delete_retained(&message.topic().to_owned(), now)
+                _ = self.delete_retained(&message.topic().to_owned(), now);
             }
             None => {}
         }

@@ -9,7 +9,7 @@ use super::publish::DeliveryMode;
 use crate::interface::{
     Outputs, Publish, PublishBatch, Recipients, RingMessage, RingReply, simple_message,
 };
-use crate::routing::Request;
+
 use crate::routing::{EntryRest, Envelope, Written};
 
 impl Engine {
@@ -98,28 +98,21 @@ impl Engine {
                 self.publishes_forwarded(from, all, Written::default(), now, out);
             }
             RingMessage::RetainedBarrier(id) => {
-                let unrouted = Box::new(self.unrouted_retained(now));
-                self.rings
-                    .push(from, RingMessage::RetainedBarrierPassed(id, unrouted), out);
+                let answer =
+                    RingMessage::RetainedBarrierPassed(id, self.unrouted_retained(now).into());
+                self.rings.push(from, answer, out);
             }
             RingMessage::RetainedBarrierPassed(id, unrouted) => {
-                let Request::Retained(key) = self.rings.requests_mut().take(id) else {
-                    unreachable!("only replays send this barrier");
-                };
-                self.replay_handler()
-                    .pass_barrier(key, from, &unrouted, now);
-                self.replay_handler().end_if_finished(key);
+                let key = self.replay_handler().handle_passed((from, id), &unrouted);
                 self.pump(key, now, out);
             }
             RingMessage::RetainedQuery(id, query) => {
                 let chunk = self.chunk_for_replay(*query, now, out).map(Box::new);
                 Self::answer(from, RingReply::Retained(id, chunk), out);
             }
-            RingMessage::RetainedStore(id, message, retaining, is_urgent) => {
+            RingMessage::RetainedStore(id, message, retaining, urgent) => {
                 let answer = match self.store_retained(&message, retaining, now, out) {
-                    Ok(()) => {
-                        RingReply::Stored(id, self.clients.store.note_written(from, is_urgent))
-                    }
+                    Ok(()) => RingReply::Stored(id, self.clients.store.note_written(from, urgent)),
                     Err(why) => RingReply::NotStored(id, why),
                 };
                 Self::answer(from, answer, out);

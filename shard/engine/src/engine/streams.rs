@@ -76,7 +76,7 @@ impl Engine {
                     .announce(&interested, Request::Ignored, out);
             }
             StreamAction::Withdraw(interested) => {
-                self.interest_handler().withdraw(&interested, out)
+                self.interest_handler().withdraw(&interested, out);
             }
             StreamAction::Block(notice) => self.backpressure_handler().announce_block(&notice, out),
             StreamAction::Subscribed(key) => self.handle_subscribe_reply(key, now, out),
@@ -101,7 +101,7 @@ impl Engine {
         if self.info.store.is_some() {
             self.clients.catalog = Catalog::new(definitions, self.info.seed);
             self.update_tapped_topics();
-            self.with_streams(out, |it| it.declare());
+            self.with_streams(out, |it: &mut StreamHandler<'_>| it.declare());
         }
     }
 
@@ -118,7 +118,7 @@ impl Engine {
             let can_publish = self.internal.has_room();
             self.with_streams(out, |it| it.run_leader(index, can_publish));
         }
-        while self.with_streams(out, |it| it.report_stopped()) {}
+        while self.with_streams(out, |it: &mut StreamHandler<'_>| it.report_stopped()) {}
         for id in self.streams.due_readers(self.rng.next()) {
             if let Some(mut reader) = self.streams.take_reader(id) {
                 let room = self.deliver_pages(&mut reader, out).unwrap_or(0);

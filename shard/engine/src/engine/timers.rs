@@ -15,6 +15,7 @@ use crate::interface::{DeniedAction, DenyReason, LinkProgress, MemoryPressure, O
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::{CONNACK_HOLD_MAX, PAUSE_GRACE_MAX, TIMERS_PER_TURN_MAX};
 use crate::metrics::RefusalCause;
+use crate::streams::StreamHandler;
 
 /// Asks the driver about a connection's link; `None` if it cannot tell.
 type Links<'a> = &'a mut dyn FnMut(ConnectionKey) -> Option<LinkProgress>;
@@ -52,7 +53,7 @@ impl Engine {
                 TimerId::Recount => self.clients.store.recount_mut().retry(),
                 TimerId::Session(key) => self.session_timer(key, links, now, out),
                 TimerId::Stop => self.advance_stop(now, out),
-                TimerId::Streams => self.with_streams(out, |it| it.tick()),
+                TimerId::Streams => self.with_streams(out, |it: &mut StreamHandler<'_>| it.tick()),
                 TimerId::Subscribe(key) => self.subscribe_slice(key, now, out),
                 TimerId::ExternalRecheck => self.recheck_handler().external_timer(now, out),
             }

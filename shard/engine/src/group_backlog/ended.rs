@@ -157,7 +157,7 @@ impl BacklogHandler<'_> {
             return;
         };
         let begun: u64 = groups.iter().map(|it| it.begun).sum();
-        let (counters, client) = (self.counters, ended.client.as_str());
+        let (counters, client) = (&mut *self.counters, ended.client.as_str());
         counters.delivery_dropped += count;
         counters.delivery_dropped_session_ended += count;
         let harmless = if ended.reason == Discard::SessionTimeout {

@@ -37,7 +37,7 @@ fn with_holder() -> (Tables, GroupBacklog, u64) {
     let delivery = Delivery::new(message("jobs", "one"), Qos::AtLeastOnce, false);
     let outbound = &mut tables.clients.sessions.get_mut(key).unwrap().outbound;
     outbound
-        .push(delivery.with_group(Some(id.to_bits())), NOW)
+        .push(delivery.with_group(id.to_bits()), NOW)
         .unwrap();
     handler(&mut tables, &mut backlog).hold(key, id);
     let group = tables.router.index().group(id).hash();
@@ -54,9 +54,12 @@ fn a_backlog_is_offered_only_to_shards_with_connected_members() {
             is_complete: true,
         };
         handler(&mut tables, &mut backlog).handle_members(group, 0, members);
-        let offered = backlog.timer_fired(NOW).into_iter().map(|step| match step {
-            BacklogStep::Send(to, frame) if frame == Signal::Page.reply(group) => to,
-            other => panic!("{other:?} is no offer"),
+        let offered = backlog.timer_fired(NOW).into_iter().map(|step| {
+            let BacklogStep::Send(to, frame) = step else {
+                panic!("{step:?} is no signal");
+            };
+            assert_eq!(frame, Signal::Page.reply(group));
+            to
         });
         assert_eq!(offered.collect::<Vec<_>>(), connected);
     }

@@ -11,7 +11,7 @@ use wire_message::{Instant, PublisherId, ShardId};
 
 use super::ReplayHandler;
 use crate::clients::{Connections, Sessions};
-use crate::interface::{Outputs, RingMessage, Unrouted};
+use crate::interface::{Outputs, RequestId, RingMessage, Unrouted};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::routing::Request;
 
@@ -108,7 +108,21 @@ impl ReplayHandler<'_> {
         replay.unpassed.contains(self.info.shard)
     }
 
-    /// Takes a shard's answer.
+    /// Takes another shard's answer, and returns the session whose replay may go on.
+    pub(crate) fn handle_passed(
+        &mut self,
+        (from, id): (ShardId, RequestId),
+        unrouted: &Unrouted,
+    ) -> SessionKey {
+        let Request::Retained(key) = self.rings.requests_mut().take(id) else {
+            unreachable!("only replays send this barrier");
+        };
+        self.pass_barrier(key, from, unrouted, self.now);
+        self.end_if_finished(key);
+        key
+    }
+
+    /// Takes the answer of any shard.
     pub(crate) fn pass_barrier(
         &mut self,
         key: SessionKey,

@@ -163,7 +163,7 @@ impl ReplayHandler<'_> {
     }
 
     /// Finishes an empty replay, even if the client has disconnected.
-    pub(crate) fn end_if_finished(&mut self, key: SessionKey) {
+    pub(super) fn end_if_finished(&mut self, key: SessionKey) {
         if self
             .sessions
             .front_replay(key)

@@ -108,12 +108,15 @@ impl Stopping {
             return AfterStep::At(now + POLL_INTERVAL);
         };
         self.enter(next, load, now);
-        match next {
-            Phase::Over => AfterStep::Never,
-            _ if self.wants_turn => AfterStep::NextTurn,
+        if next == Phase::Over {
+            AfterStep::Never
+        } else if self.wants_turn {
+            AfterStep::NextTurn
+        } else if next == Phase::Routing {
             // What other shards and nodes have sent needs a moment to arrive.
-            Phase::Routing => AfterStep::At(now + POLL_INTERVAL),
-            _ => AfterStep::Now,
+            AfterStep::At(now + POLL_INTERVAL)
+        } else {
+            AfterStep::Now
         }
     }
 

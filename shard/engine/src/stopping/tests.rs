@@ -31,9 +31,9 @@ fn advance(
                 !(can_wait && stopping.awaits(*key, connection, session))
             }));
         }
-        match stopping.end_step(load, now) {
-            AfterStep::Now => {}
-            later => return (disconnected, later),
+        let after = stopping.end_step(load, now);
+        if after != AfterStep::Now {
+            return (disconnected, after);
         }
     }
 }

@@ -46,15 +46,16 @@ impl Streams {
         }
     }
 
-    /// Adds an imported record of the stream with this ID, under its own offset.
+    /// Adds an imported record to the stream that is stored as `client`, if that has this ID.
     pub(crate) fn import(
         &mut self,
-        index: SessionIndex,
+        client: &str,
         id: u64,
         record: StreamRecord,
         store: &mut Persistence,
     ) {
-        if let Some(leader) = self.leaders.at(index) {
+        let index = stream_name(client).and_then(|it| self.find(it));
+        if let Some(leader) = index.and_then(|it| self.leaders.at(it)) {
             leader.import(id, record, store);
         }
     }

@@ -17,7 +17,7 @@ impl StreamHandler<'_> {
         name: Arc<str>,
         query: StreamQuery,
     ) -> Option<StreamReply> {
-        let streams = &mut self.streams;
+        let streams = &mut *self.streams;
         let is_known = if matches!(query, StreamQuery::Command(_)) {
             self.info.store.is_some()
         } else {

@@ -33,7 +33,7 @@ impl Shard {
             age_max: Duration::from_hours(1),
             bytes_max: u64::MAX,
             messages_max: u64::MAX,
-            key: MessageKey::default(),
+            key: MessageKey::Topic,
             is_last_value: false,
             queue: None,
         };
@@ -79,7 +79,7 @@ impl Shard {
             assert!(
                 it.query(ControlRequestId(7), name, StreamQuery::Stats)
                     .is_none()
-            )
+            );
         })
     }
 }
@@ -87,7 +87,7 @@ impl Shard {
 #[test]
 fn a_new_stream_answers_only_once_its_filter_is_confirmed() {
     let mut shard = Shard::new(0);
-    let actions = shard.call(|it| it.declare());
+    let actions = shard.call(|it: &mut StreamHandler<'_>| it.declare());
     assert!(matches!(&actions[0], StreamAction::AnnounceFilter(it) if it.filter.as_str() == "t/#"));
     shard.streams.expect_confirmations(1);
     let (index, store) = (
@@ -125,10 +125,10 @@ fn a_query_for_another_shard_is_repeated_until_it_times_out() {
         )
     };
     assert!(is_sent(&shard.ask_for_stats()));
-    assert!(is_sent(&shard.call(|it| it.tick())));
+    assert!(is_sent(&shard.call(|it: &mut StreamHandler<'_>| it.tick())));
     shard.now = NOW + QUERY_TIMEOUT;
     assert!(matches!(
-        shard.call(|it| it.tick())[..],
+        shard.call(|it: &mut StreamHandler<'_>| it.tick())[..],
         [StreamAction::Reply(_, StreamReply::Unavailable)]
     ));
 }

@@ -73,7 +73,7 @@ fn a_reply_waits_for_the_owners_and_then_for_each_barrier() {
 #[test]
 fn the_rest_of_a_large_request_ends_with_its_connection() {
     let (mut tables, mut subscribing) = (Tables::new(Settings::default()), Subscribing::new());
-    let request = request(&mut tables, &["a"; FILTERS_PER_TURN_MAX + 1]);
+    let request = request(&mut tables, &["a"].repeat(FILTERS_PER_TURN_MAX + 1));
     let connection = request.connection.unwrap();
     let (key, connections) = (
         subscribing.begin(request, Barriers::default()),

@@ -1,10 +1,8 @@
 //! Writes and admin replies that wait until other writes are durable.
 
-use store_model::Operation;
-
 use crate::clients::Clients;
 use crate::interface::{AdminReply, ControlOutput, ControlRequestId, Outputs};
-use crate::persistence::{Continuation, DeferredKey, DurableWaiter, Watermarks};
+use crate::persistence::{Continuation, DeferredKey, Watermarks};
 
 impl Clients {
     /// Replies to the control plane once `waits` is durable.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use store_model::{
-    ClientSession, DelayedKey, Due, LegacyOwnership, Number, Operation, PutSession,
-    PutSubscription, PutWill, SessionKind, Subscription, canonical_filter,
+    ClientSession, LegacyOwnership, Number, Operation, PutSession, PutSubscription, PutWill,
+    SessionKind, Subscription, canonical_filter,
 };
-use wire_message::{ClientId, Instant, Message, Qos};
+use wire_message::{ClientId, Instant, Qos};
 
 use crate::clients::Clients;
 use crate::clients::Sessions;

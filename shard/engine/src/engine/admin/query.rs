@@ -165,9 +165,8 @@ impl Engine {
             AdminQuery::ReadStore(read) => return self.start_admin_read(request_id, read),
             AdminQuery::Retained(query) => AdminReply::Retained(handler.list_retained(query, now)),
             AdminQuery::Slow(request) => AdminReply::Slow(handler.list_slow(&request, now)),
-            AdminQuery::Stream(name, it) => {
-                let refusal =
-                    self.with_streams(out, |streams| streams.query(request_id, name, it))?;
+            AdminQuery::Stream(name, query) => {
+                let refusal = self.with_streams(out, |it| it.query(request_id, name, query))?;
                 AdminReply::Stream(Box::new(refusal))
             }
             AdminQuery::StreamMismatches => AdminReply::StreamMismatches(self.streams.mismatches()),

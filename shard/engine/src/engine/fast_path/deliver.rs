@@ -127,7 +127,7 @@ impl Clients {
             let mut envelope = Envelope::borrowed(message, now);
             self.begin_message(stored);
             receivers.for_each(|it| {
-                refused.extend(self.deliver_to(streams, &it, &mut envelope, now, out))
+                refused.extend(self.deliver_to(streams, &it, &mut envelope, now, out));
             });
             self.end_message(&mut envelope);
         }

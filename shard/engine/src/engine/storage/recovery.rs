@@ -1,7 +1,7 @@
 //! Recovery at startup: restoring the store's contents into the engines before their first turn.
 
 use shard_session::{Inbound, Outbound, Queue, SessionExpiry, Subscriptions, Will};
-use shard_topics::{Mark, Presence, SessionIndex};
+use shard_topics::{Mark, SessionIndex};
 use store_model::{
     ClientSession, Due, Forward, Operation, PutSession, SessionKind, StoredDelayed, StoredRetained,
     StoredSession, StoredSubscription,

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use shard_topics::{FilterKey, Holder, Interest, Mark, Presence, SessionIndex, filter_key};
-use store_model::Number;
-use wire_message::{FilterTarget, ShardId, ShareGroup, TopicFilter};
+use shard_topics::{FilterKey, Holder, Interest, Mark, SessionIndex, filter_key};
+use wire_message::{ShardId, ShareGroup, TopicFilter};
 
 use crate::engine::Restored;
 use crate::engine::cluster::Cluster;

@@ -219,12 +219,8 @@ impl Engine {
                 }
             }
             ImportRecord::Stream(client, id, record) => {
-                if let Some(index) =
-                    stream_name(client.as_str()).and_then(|it| self.streams.find(it))
-                {
-                    self.streams
-                        .import(index, id, record, &mut self.clients.store);
-                }
+                let store = &mut self.clients.store;
+                self.streams.import(client.as_str(), id, record, store);
             }
         }
     }

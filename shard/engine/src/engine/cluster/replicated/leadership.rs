@@ -20,6 +20,7 @@ use crate::engine::cluster::liveness::Liveness;
 use crate::interface::{Cause, Interested, Output, Outputs, RequestId, RingMessage};
 use crate::key::SessionKey;
 use crate::routing::Request;
+use crate::streams::StreamHandler;
 
 impl Engine {
     /// Applies a committed partition map. Versions may be skipped, and an older one is ignored.
@@ -445,7 +446,7 @@ impl Engine {
         state.claimant.restart_report();
         state.will_copies.await_claims(now);
         self.close_publishers(publishers.into_iter().flatten(), now, out);
-        self.with_streams(out, |it| it.reconcile_all());
+        self.with_streams(out, |it: &mut StreamHandler<'_>| it.reconcile_all());
         self.resume_unplaced(out);
         self.backlog_handler().pull_all();
     }
