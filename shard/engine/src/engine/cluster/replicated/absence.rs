@@ -68,7 +68,7 @@ impl Absence {
         length >= self.failover_timeout * 3 / 4
     }
 
-    /// Records that a majority is silent on channels that are still open.
+    /// Records that a majority is silent on its links, and on channels that are still open.
     pub(super) const fn note_silence(&mut self, now: Instant) {
         (self.silent_at, self.awaits_frames) = (now, true);
     }
