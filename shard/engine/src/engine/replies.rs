@@ -75,7 +75,7 @@ impl Engine {
             Request::Interest(key) => self.handle_subscribe_reply(key, now, out),
             Request::Ignored => {}
             Request::Stream => {
-                self.with_streams(out, |it: &mut StreamHandler<'_>| it.confirm_filter())
+                self.with_streams(out, |it: &mut StreamHandler<'_>| it.confirm_filter());
             }
             Request::Claim(..)
             | Request::Retained(_)
