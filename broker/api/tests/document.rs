@@ -9,9 +9,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use broker_api::{ErrorCode, document};
-use broker_history::Sample;
 use serde_json::Value;
-use shard_engine::Cause;
 
 /// Formats JSON with one line per operation and per schema, which keeps diffs small.
 fn format_json(value: &Value, depth: u32) -> String {
@@ -59,31 +57,6 @@ fn the_guide_names_every_error_code() {
             code.name(),
             code.status_code(),
             code.about()
-        );
-        assert!(guide.contains(&line), "missing:\n{line}");
-    }
-}
-
-#[test]
-fn the_guide_names_every_series_of_the_history() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guide/diagnostics-reference.md");
-    let guide = std::fs::read_to_string(path).unwrap();
-    for (name, about) in Sample::SERIES {
-        let line = format!("| `{name}` | {about} |");
-        assert!(guide.contains(&line), "missing:\n{line}");
-    }
-}
-
-#[test]
-fn the_guide_explains_every_client_diagnostic() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guide/diagnostics-reference.md");
-    let guide = std::fs::read_to_string(path).unwrap();
-    for cause in Cause::ALL {
-        let line = format!(
-            "| `{}` | {} | {} |",
-            cause.name(),
-            cause.kind(),
-            cause.about()
         );
         assert!(guide.contains(&line), "missing:\n{line}");
     }

@@ -3,7 +3,6 @@
 import socket
 import ssl
 from contextlib import suppress
-from pathlib import Path
 
 import pytest
 
@@ -210,9 +209,3 @@ def test_any_node_finds_the_refusals_of_all(start, tmp_path, idle):
         assert "reserved connect flag" in run(nodes[0], "why", client)
     assert found(nodes[0], proxied, "not_authorized")["ip_address"] == HOST
     assert counts(nodes[0]) == {"malformed_connect": 1, "not_authorized": 1}
-
-
-def test_the_guide_lists_every_cause(broker):
-    guide = (Path(__file__).parents[3] / "docs/guide/diagnostics-reference.md").read_text()
-    names = [name for name in ok(broker, "GET", "/metrics?aggregate=true") if name.startswith(PREFIX)]
-    assert names and all(f"`{name.removeprefix(PREFIX)}`" in guide for name in names)

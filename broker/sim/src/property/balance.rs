@@ -1,6 +1,6 @@
 //! Acknowledged messages are discarded only for reasons that the scenario allows, and each missing one is counted.
 //!
-//! Source: guide/guarantees.md, "Discard reasons". Under faults, clients cannot know of every message whether it was routed to them,
+//! Source: guide/diagnostics-reference.md, "Discard reasons". Under faults, clients cannot know of every message whether it was routed to them,
 //! so this is an inequality. `crate::balance` checks the equation.
 
 use shard_engine::{Discard, Discards, Settings};

@@ -12,7 +12,7 @@ enum Intent {
 
 macro_rules! reasons {
     ($(#[doc = $about:literal] $reason:ident = $name:literal, $intent:ident;)+) => {
-        /// The reason for removing an acknowledged message that is undelivered. `guide/guarantees.md` lists each one.
+        /// The reason for removing an acknowledged message that is undelivered. `guide/diagnostics-reference.md` lists each one.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Discard {
             $(#[doc = $about] $reason,)+

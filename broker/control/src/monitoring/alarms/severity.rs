@@ -53,19 +53,3 @@ impl Severity {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_guide_lists_exactly_the_critical_alarms() {
-        let guide = include_str!("../../../../docs/guide/alarms.md");
-        let row = guide
-            .lines()
-            .find_map(|it| it.strip_prefix("| `critical` |"))
-            .unwrap();
-        let listed: Vec<_> = row.split('`').skip(1).step_by(2).collect();
-        assert_eq!(listed, CRITICAL);
-    }
-}
