@@ -46,12 +46,10 @@ impl Admission {
     }
 
     /// Records the busy and idle time of a turn. Returns whether the overload state changed.
-    #[inline]
     pub(crate) fn record_turn(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
         self.overload.record_turn(busy, idle, now)
     }
 
-    #[inline]
     pub(crate) const fn is_overloaded(&self) -> bool {
         self.overload.is_active()
     }

@@ -50,7 +50,6 @@ impl Catalog {
     }
 
     /// The topics that any stream or queue stores.
-    #[inline]
     pub(crate) const fn topics(&self) -> Option<&Arc<FilterSet>> {
         self.topics.as_ref()
     }

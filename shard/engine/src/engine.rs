@@ -296,7 +296,6 @@ impl Engine {
     }
 
     /// Runs the work that was deferred to the end of the current call.
-    #[inline]
     fn settle(&mut self, now: Instant, out: &mut Outputs) {
         // Bitwise OR: one branch per packet instead of three.
         let waiting =

@@ -135,7 +135,6 @@ pub(crate) struct GroupBacklog {
 
 impl GroupBacklog {
     /// Whether a member on this shard is taking over messages.
-    #[inline]
     pub(crate) fn is_pulling(&self) -> bool {
         !self.pulls.is_empty()
     }

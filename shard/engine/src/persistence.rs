@@ -141,7 +141,6 @@ impl Persistence {
     }
 
     /// Appends an operation to the journal, and returns its batch.
-    #[inline]
     pub(crate) fn push(&mut self, operation: Operation) -> Sequence {
         self.journal.push(operation)
     }

@@ -17,7 +17,6 @@ pub(crate) use self::rings::Rings;
 pub(crate) use self::router::Router;
 
 /// Whether a group is reserved for the placeholders of suspended partitions. No client joins it, and no message is sent to it.
-#[inline]
 pub(crate) fn is_placeholder(group: &str) -> bool {
     group.starts_with(shard_topics::PLACEHOLDER_PREFIX)
 }

@@ -81,7 +81,6 @@ impl Stopping {
         }
     }
 
-    #[inline]
     pub(crate) const fn has_begun(&self) -> bool {
         !matches!(self.phase, Phase::Running)
     }
@@ -104,7 +103,6 @@ impl Stopping {
     }
 
     /// Whether the shutdown has begun to disconnect clients.
-    #[inline]
     pub(crate) fn disconnects(&self) -> bool {
         self.phase >= Phase::Disconnecting(0)
     }

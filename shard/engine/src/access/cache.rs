@@ -189,7 +189,6 @@ impl AclCache {
 
     /// The table key. It omits the address, so that after an address change the new decision
     /// replaces the old one.
-    #[inline]
     fn slot(&self, hash: u64, (connection, _, flags): RequestKey) -> u64 {
         self.seed.hash_one((hash, connection, flags))
     }

@@ -266,7 +266,6 @@ impl Grant {
     }
 
     /// The client ID without its tenant, given the session's ID.
-    #[inline]
     pub(crate) fn own_id<'a>(grant: Option<&'a Self>, session: &'a str) -> &'a str {
         let own = grant.and_then(|grant| grant.client_id.as_deref());
         own.unwrap_or(session)
@@ -334,7 +333,6 @@ impl Granted {
     }
 
     /// The client's mount point, given its listener's.
-    #[inline]
     pub(crate) fn mountpoint<'a>(&'a self, of_listener: &'a str) -> &'a str {
         match &self.full {
             Some(grant) if grant.has_own_mountpoint => {

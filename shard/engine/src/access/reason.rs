@@ -61,7 +61,6 @@ impl Counters {
     }
 
     /// Counts `count` publishes that the fast path has allowed.
-    #[inline]
     pub(crate) fn count_allowed(&mut self, reason: DecisionReason, count: u32) {
         if matches!(reason, DecisionReason::Unrestricted) {
             return;

@@ -89,7 +89,6 @@ impl Overload {
     }
 
     /// Records the busy and idle time of a turn. Returns whether the overload state changed.
-    #[inline]
     pub(super) fn record_turn(&mut self, busy: Duration, idle: Duration, now: Instant) -> bool {
         let Some(settings) = self.settings else {
             self.late = Duration::ZERO;

@@ -93,7 +93,6 @@ impl Clients {
     }
 
     /// Records the busy and idle time of a turn. Returns whether the overload state changed.
-    #[inline]
     pub(crate) fn record_turn(&mut self, busy: Duration, idle: Duration) -> bool {
         self.admission.record_turn(busy, idle, self.now)
     }

@@ -50,7 +50,6 @@ impl Backpressure {
     }
 
     /// The block that applies to a QoS 1 or 2 publish to the topic, if any.
-    #[inline]
     pub(crate) fn block_of(&mut self, topic: TopicRef<'_>) -> Option<Block> {
         if self.counts.is_empty() {
             None
@@ -75,14 +74,12 @@ impl Backpressure {
     }
 
     /// Whether a session of this shard blocks publishers.
-    #[inline]
     pub(crate) fn is_blocking(&self, key: SessionKey) -> bool {
         !self.blocks.is_empty() && self.blocks.contains_key(&key)
     }
 
     /// Schedules a recheck of a blocking session, after its queue shrinks, it disconnects or its
     /// timer fires.
-    #[inline]
     pub(crate) fn recheck(&mut self, key: SessionKey) {
         if self.is_blocking(key) {
             self.check(key);
@@ -97,7 +94,6 @@ impl Backpressure {
     }
 
     /// The number of sessions to recheck.
-    #[inline]
     pub(crate) const fn changes(&self) -> usize {
         self.changed.len()
     }

@@ -15,7 +15,6 @@ impl Clients {
     }
 
     /// Like [`Self::restore_zero_id`] for the acknowledgement of a message. The ID in a PUBREL is the broker's own.
-    #[inline]
     pub(super) fn restore_ack_id(
         &mut self,
         key: ConnectionKey,

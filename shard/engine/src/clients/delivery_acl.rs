@@ -34,7 +34,6 @@ struct Filtered {
 }
 
 impl FilteredSessions {
-    #[inline]
     fn find(&self, key: SessionKey) -> Option<&Filtered> {
         self.0.get(key.index() as usize)?.as_deref()
     }
@@ -223,7 +222,6 @@ impl Clients {
     }
 
     /// Whether one of a group's members on this shard is denied.
-    #[inline]
     pub(crate) fn has_denied_member(&self, id: GroupId, group: &Group) -> bool {
         !self.filtered.0.is_empty() && group.members().iter().any(|it| self.is_denied_in(id, it))
     }
@@ -242,7 +240,6 @@ impl Clients {
     }
 
     /// Why a message must be withheld from a session, if it must. It is then counted, as a loss if its subscription is denied.
-    #[inline]
     pub(super) fn withhold(
         &mut self,
         key: SessionKey,
@@ -321,7 +318,6 @@ impl Clients {
     }
 
     /// Decides whether a session's connection is plain. The fast path copies packets to those without a check.
-    #[inline]
     pub(crate) fn update_plain(&mut self, key: SessionKey) {
         let connection = self.sessions.connection_of(key);
         if let Some(connection) = connection.and_then(|it| self.connections.get_mut(it)) {

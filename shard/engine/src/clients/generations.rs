@@ -55,14 +55,12 @@ impl Generations {
     }
 
     /// Counts a new connection, and returns its generation.
-    #[inline]
     pub(crate) fn acquire(&mut self) -> Generation {
         self.slots[usize::from(self.current.0)].connections += 1;
         self.current
     }
 
     /// Counts a closed connection. Returns whether it was the last one of an earlier generation.
-    #[inline]
     pub(crate) fn release(&mut self, generation: Generation) -> bool {
         let slot = &mut self.slots[usize::from(generation.0)];
         slot.connections -= 1;
@@ -73,19 +71,16 @@ impl Generations {
         has_ended
     }
 
-    #[inline]
     pub(crate) fn of(&self, generation: Generation) -> &Arc<Settings> {
         &self.slots[usize::from(generation.0)].settings
     }
 
     /// Whether every connection has the current settings, and there are no zones.
-    #[inline]
     pub(crate) const fn is_uniform(&self) -> bool {
         self.is_uniform
     }
 
     /// Whether any connection may have rewrite rules.
-    #[inline]
     pub(crate) const fn has_rewrites(&self) -> bool {
         self.has_rewrites
     }

@@ -88,7 +88,6 @@ impl Clients {
     }
 
     /// Whether a connecting client's user may have been revoked since its authentication began.
-    #[inline]
     pub(crate) fn is_login_revoked(
         &self,
         key: ConnectionKey,

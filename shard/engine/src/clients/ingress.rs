@@ -30,7 +30,6 @@ impl Clients {
     /// # Errors
     ///
     /// [`ReasonCode::NotAuthorized`] if it is reserved, and [`ReasonCode::TopicNameInvalid`] if it exceeds the limits.
-    #[inline]
     pub(crate) fn check_topic(&self, text: &str) -> Result<(), ReasonCode> {
         if self.rules.is_reserved(text) {
             Err(ReasonCode::NotAuthorized)
@@ -46,7 +45,6 @@ impl Clients {
     /// # Errors
     ///
     /// [`ReasonCode::TopicNameInvalid`] if the result is not a valid topic, and [`ReasonCode::NotAuthorized`] if it is reserved.
-    #[inline]
     pub(crate) fn effective_topic<'t>(
         &self,
         author: Author<'_>,
@@ -84,7 +82,6 @@ impl Clients {
     }
 
     /// The serial number of the PUBLISH that a connection is at, if rules or hooks may read it. A retry has the same one.
-    #[inline]
     pub(crate) fn serial_of_packet(&mut self, key: ConnectionKey) -> Option<Serial> {
         if !self.rules.reads_ids() {
             return None;
@@ -94,7 +91,6 @@ impl Clients {
     }
 
     /// The encoded provenance with the author's names, if a stream stores the message.
-    #[inline]
     pub(crate) fn provenance_for_streams(
         &mut self,
         author: Author<'_>,

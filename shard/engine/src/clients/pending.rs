@@ -194,7 +194,6 @@ impl PendingPacket {
 
 impl Connection {
     /// Discards the per-packet state after `bytes` of packets were applied.
-    #[inline]
     pub(crate) fn consume(&mut self, bytes: u32) {
         if self.pending.is_some() {
             self.consume_pending(bytes);

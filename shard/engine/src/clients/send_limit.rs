@@ -43,7 +43,6 @@ impl Pacing {
     }
 
     /// Restarts the send timeout.
-    #[inline]
     pub(crate) fn note_progress(&mut self, now: Instant) {
         if self.is_exceeded {
             let gap_ms = u16::try_from(wrapped_ms(now).wrapping_sub(self.progress_ms));

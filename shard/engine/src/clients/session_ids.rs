@@ -21,7 +21,6 @@ impl SessionIds {
         }
     }
 
-    #[inline]
     pub(super) fn find(&self, hash: u64, is_same: impl FnMut(&u32) -> bool) -> Option<u32> {
         self.parts[self.part_of(hash)].find(hash, is_same).copied()
     }
@@ -57,7 +56,6 @@ impl SessionIds {
     }
 
     /// Uses bits that select neither a shard nor a slot.
-    #[inline]
     const fn part_of(&self, hash: u64) -> usize {
         (hash >> 32) as usize & (self.parts.len() - 1)
     }

@@ -106,13 +106,11 @@ impl Tap {
     }
 
     /// Whether there is any rule, or Sparkplug births are kept.
-    #[inline]
     pub(crate) fn is_active(&self) -> bool {
         self.events != EventSet::default() || self.is_sparkplug_aware
     }
 
     /// Whether a rule selects this kind of event.
-    #[inline]
     pub(crate) const fn wants(&self, kind: EventKind) -> bool {
         self.events.contains(kind)
     }
@@ -131,13 +129,11 @@ impl Tap {
     }
 
     /// Whether only the broker may publish to a topic.
-    #[inline]
     pub(crate) fn is_reserved(&self, topic: &str) -> bool {
         topic.starts_with("$SYS/") || self.is_sparkplug_aware && sparkplug::is_certificate(topic)
     }
 
     /// Whether a rule or a hook may read the ID of a message.
-    #[inline]
     pub(crate) fn reads_ids(&self) -> bool {
         self.is_active() || self.hooks.publish
     }

@@ -125,13 +125,11 @@ impl Timers {
     }
 
     /// Takes the next timer that is due, within a budget.
-    #[inline]
     pub(crate) fn poll(&mut self, now: Instant, budget: &mut usize) -> Option<TimerId> {
         self.0.poll(now, budget).map(TimerId::from_bits)
     }
 
     /// When the next timer is due.
-    #[inline]
     pub(crate) fn next_due(&self) -> Option<Instant> {
         self.0.next_due()
     }

@@ -18,7 +18,6 @@ impl Clients {
     }
 
     /// Notes a PUBACK, PUBREC or PUBCOMP before it is applied.
-    #[inline]
     pub(crate) fn note_ack(&mut self, key: ConnectionKey, id: PacketId, now: Instant) {
         if let Some(connection) = self.connections.get_mut(key)
             && let Some(session) = connection.session.and_then(|it| self.sessions.get_mut(it))

@@ -21,7 +21,6 @@ impl Clients {
     }
 
     /// The settings that a connection was accepted with.
-    #[inline]
     pub(crate) fn settings_at(&self, key: ConnectionKey) -> &Arc<Settings> {
         if self.generations.is_uniform() {
             return &self.settings;
@@ -31,7 +30,6 @@ impl Clients {
     }
 
     /// The MQTT settings of a connection's zone, as they were when it was accepted.
-    #[inline]
     pub(crate) fn mqtt_at(&self, key: ConnectionKey) -> &MqttSettings {
         if self.generations.is_uniform() {
             return &self.settings.mqtt;

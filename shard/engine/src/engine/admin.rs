@@ -228,7 +228,6 @@ impl Engine {
     }
 
     /// Measures the latency of an acknowledged delivery, if slow subscriber tracking is enabled.
-    #[inline]
     pub(crate) fn note_ack_latency(&mut self, key: ConnectionKey, id: PacketId) {
         if self.clients.diagnostics.slow().is_some() {
             self.clients.measure_ack(key, id, self.router.routes());

@@ -84,7 +84,6 @@ pub(crate) struct AclHandler<'a> {
 
 impl AclHandler<'_> {
     /// Authorizes a PUBLISH. Also returns the decision counts for the metrics.
-    #[inline]
     pub(super) fn authorize_publish(
         self,
         key: ConnectionKey,

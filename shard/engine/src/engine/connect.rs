@@ -122,7 +122,6 @@ impl Engine {
     }
 
     /// Acquires the client ID on this shard and in the cluster, and a place in the client's tenant. Returns `None` if the CONNECT may go on.
-    #[inline]
     fn acquire_place(
         &mut self,
         key: ConnectionKey,

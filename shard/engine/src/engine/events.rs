@@ -43,7 +43,6 @@ pub(crate) struct EventHandler<'a> {
 
 impl EventHandler<'_> {
     /// Whether rules want an event, and whether it goes below `$SYS`; `None` if neither is so.
-    #[inline]
     fn event_targets(&self, kind: EventKind, is_enabled: bool) -> Option<(bool, bool)> {
         let targets = (
             self.clients.rules.wants(kind),

@@ -53,7 +53,6 @@ impl Settings {
 
 impl Clients {
     /// Removes a connection. The fast path may have been off because of its rewrite rules.
-    #[inline]
     pub(crate) fn remove_connection(&mut self, key: ConnectionKey) -> Option<Connection> {
         if self
             .generations
@@ -79,7 +78,6 @@ impl Clients {
 
 impl Engine {
     /// Handles packets at the start of `input` and returns the bytes consumed. `None` leaves the first one to the general path.
-    #[inline]
     pub(super) fn take_fast(
         &mut self,
         key: ConnectionKey,
@@ -100,7 +98,6 @@ impl Engine {
     }
 
     /// Flushes batched publishes and acknowledgements. Must precede any work on the general path.
-    #[inline]
     pub(super) fn end_fast(&mut self, key: ConnectionKey, out: &mut Outputs) {
         self.rings.send_packets(out);
         if !self.clients.answers.is_empty() {
@@ -329,7 +326,6 @@ impl Engine {
 
 /// Whether a run can be forwarded as one block: its messages have the same destinations, and no other shard stores them.
 /// Blocks for other nodes must have neither RETAIN nor properties.
-#[inline]
 fn can_send_as_block(
     route: &Route,
     first: &RawPublish<'_>,

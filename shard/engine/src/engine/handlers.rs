@@ -14,7 +14,6 @@ use crate::retained::ReplayHandler;
 use crate::subscribing::SubscriptionHandler;
 
 impl Engine {
-    #[inline]
     pub(super) const fn outbox_writer(&mut self) -> OutboxWriter<'_> {
         OutboxWriter {
             cluster: &mut self.cluster,
@@ -24,7 +23,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) const fn query_handler(&self) -> QueryHandler<'_> {
         QueryHandler {
             clients: &self.clients,
@@ -35,7 +33,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) const fn acl_handler(&mut self) -> AclHandler<'_> {
         AclHandler {
             clients: &mut self.clients,
@@ -43,7 +40,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) const fn trace_handler(&mut self) -> TraceHandler<'_> {
         TraceHandler {
             tracer: &mut self.tracer,
@@ -52,7 +48,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) const fn recheck_handler(&mut self) -> RecheckHandler<'_> {
         RecheckHandler {
             recheck: &mut self.recheck,
@@ -62,7 +57,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) const fn auth_handler(&mut self) -> AuthHandler<'_> {
         AuthHandler {
             clients: &mut self.clients,
@@ -71,7 +65,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) const fn resume_handler(&mut self) -> ResumeHandler<'_> {
         ResumeHandler {
             clients: &mut self.clients,
@@ -79,7 +72,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) const fn will_handler(&mut self) -> WillHandler<'_> {
         WillHandler {
             clients: &mut self.clients,
@@ -88,7 +80,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) fn delayed_handler(&mut self) -> DelayedHandler<'_> {
         DelayedHandler {
             delayed: &mut self.delayed,
@@ -100,7 +91,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) const fn event_handler(&mut self) -> EventHandler<'_> {
         EventHandler {
             clients: &mut self.clients,
@@ -110,7 +100,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) fn backpressure_handler(&mut self) -> BackpressureHandler<'_> {
         BackpressureHandler {
             backpressure: &mut self.clients.backpressure,
@@ -127,7 +116,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) const fn broadcast_handler(&mut self) -> BroadcastHandler<'_> {
         BroadcastHandler {
             broadcasts: &mut self.broadcasts,
@@ -136,7 +124,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) const fn interest_handler(&mut self) -> InterestHandler<'_> {
         InterestHandler {
             router: &mut self.router,
@@ -146,7 +133,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) fn replay_handler(&mut self) -> ReplayHandler<'_> {
         ReplayHandler {
             barrier: &mut self.retained_barrier,
@@ -162,7 +148,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) fn backlog_handler(&mut self) -> BacklogHandler<'_> {
         BacklogHandler {
             group_backlog: &mut self.group_backlog,
@@ -183,7 +168,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) const fn retain_handler(&mut self) -> RetainHandler<'_> {
         RetainHandler {
             internal: &mut self.internal,
@@ -194,7 +178,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) fn subscription_handler(&mut self) -> SubscriptionHandler<'_> {
         SubscriptionHandler {
             subscribing: &mut self.subscribing,

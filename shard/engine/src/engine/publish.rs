@@ -246,7 +246,6 @@ impl Engine {
     }
 
     /// Builds the message of a PUBLISH. Its properties may be encoded into `scratch`.
-    #[inline]
     fn message_of<'m>(
         &self,
         key: SessionKey,

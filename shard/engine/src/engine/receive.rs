@@ -279,7 +279,6 @@ impl Engine {
     }
 
     /// Finds a client's packet at the start of `bytes`.
-    #[inline]
     pub(super) fn frame(&self, bytes: &[u8], limit: u32) -> Result<Frame, DecodeError> {
         match frame(bytes, limit) {
             Err(_) if self.is_lenient() => frame_lenient(bytes, limit),

@@ -113,7 +113,6 @@ impl Engine {
     }
 
     /// Sends retained messages until the client's window or the turn's budget is exhausted.
-    #[inline]
     pub(crate) fn replay(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         let session = self.clients.sessions.get(key);
         if session.is_some_and(Session::has_replays) {

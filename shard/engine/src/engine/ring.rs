@@ -127,7 +127,6 @@ impl Engine {
     }
 
     /// Delivers the simple publishes of one entry from byte `done` on, as far as the budget goes.
-    #[inline]
     fn batch_forwarded(
         &mut self,
         from: ShardId,

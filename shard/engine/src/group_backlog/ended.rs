@@ -31,7 +31,6 @@ impl GroupBacklog {
     }
 
     /// Forgets a session that is being removed.
-    #[inline]
     pub(crate) fn forget(&mut self, key: SessionKey) {
         self.holders.remove_from_all(Holder::Session(key));
     }

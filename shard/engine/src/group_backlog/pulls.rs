@@ -41,7 +41,6 @@ pub(super) struct Pulls {
 }
 
 impl Pulls {
-    #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.by_group.is_empty()
     }

@@ -29,17 +29,14 @@ impl BatchBuffer {
     }
 
     /// The total size of the packets in bytes.
-    #[inline]
     pub(crate) const fn len(&self) -> usize {
         self.0.len().saturating_sub(PacketsPayload::ROOM)
     }
 
-    #[inline]
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    #[inline]
     pub(crate) fn push(&mut self, packet: &[u8]) {
         if self.0.is_empty() {
             let overhead = PacketsPayload::ROOM + PacketsPayload::END;
@@ -151,7 +148,6 @@ pub(crate) const QOS_BITS: u8 = 6;
 pub(crate) const EXPIRY_PROPERTY: u8 = 0x02;
 
 /// Splits a leading expiry interval, in seconds, from encoded properties.
-#[inline]
 pub(crate) const fn split_expiry(properties: &[u8]) -> (Option<u32>, &[u8]) {
     match properties.split_first_chunk::<5>() {
         Some(([EXPIRY_PROPERTY, interval @ ..], rest)) => {
@@ -218,7 +214,6 @@ impl PublishBatch {
 }
 
 /// The message of a simple publish.
-#[inline]
 pub(crate) fn simple_message<'a>(
     plain: &RawPublish<'a>,
     topic: TopicRef<'a>,

@@ -234,7 +234,6 @@ pub struct Picks {
 
 impl Picks {
     /// Returns `None` if nothing is selected.
-    #[inline]
     pub(crate) fn boxed(groups: Vec<GroupPick>, tag: Option<DeliveryTag>) -> Option<Box<Self>> {
         (!groups.is_empty() || tag.is_some()).then(|| Box::new(Self { groups, tag }))
     }

@@ -325,7 +325,6 @@ impl Counters {
     }
 
     /// Counts a PUBLISH from a client, but not as a packet.
-    #[inline]
     pub(crate) const fn count_publishes_received(&mut self, qos: Qos, count: u64) {
         self.packets_publish_received += count;
         self.messages_received += count;

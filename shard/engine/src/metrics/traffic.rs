@@ -37,7 +37,6 @@ impl Traffic {
         u64::from(self.messages) + u64::from(self.others)
     }
 
-    #[inline]
     pub(crate) fn add(&mut self, bytes: u32, messages: u32, others: u32) {
         self.bytes += u64::from(bytes);
         self.messages = self.messages.wrapping_add(messages);

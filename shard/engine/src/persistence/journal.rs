@@ -300,13 +300,11 @@ impl Journal {
     }
 
     /// Whether the open batch must be closed when the shard becomes idle.
-    #[inline]
     pub(crate) fn waits_for_idle(&self) -> bool {
         self.pacer.waits_for_idle()
     }
 
     /// When a batch that has stayed open must be submitted.
-    #[inline]
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         self.pacer.due()
     }

@@ -32,13 +32,11 @@ impl Pacer {
     }
 
     /// When the open batch must be submitted.
-    #[inline]
     pub(super) fn due(&self) -> Option<Instant> {
         self.open.map(|it| it.due)
     }
 
     /// Whether the open batch must be submitted when the shard becomes idle.
-    #[inline]
     pub(super) fn waits_for_idle(&self) -> bool {
         self.open.is_some_and(|it| it.lingering.is_none())
     }

@@ -128,14 +128,12 @@ impl Quota {
     }
 
     /// The tenant that a session is charged to.
-    #[inline]
     pub(crate) fn tenant_of(&self, client: &ClientId) -> TenantId {
         let shares = self.shares.as_ref();
         shares.map_or_else(TenantId::default, |it| it.tenant_of(client))
     }
 
     /// Counts a session that begins or, with -1, ends.
-    #[inline]
     pub(crate) fn count_session(&mut self, client: &ClientId, change: i64) {
         self.sessions = self.sessions.wrapping_add_signed(change);
         if let Some(shares) = &mut self.shares {
@@ -178,7 +176,6 @@ impl Quota {
     }
 
     /// Whether [`Self::admit`] needs [`Self::set_longest`] to decide about `more` bytes.
-    #[inline]
     pub(crate) const fn needs_ranking(&self, more: u64) -> bool {
         !self.has_room(more) && self.long_bytes.is_none()
     }
@@ -264,7 +261,6 @@ impl Quota {
 
 impl Account<'_> {
     /// Updates one session's usage.
-    #[inline]
     pub(crate) fn change(self, before: u64, after: u64) {
         let Self { quota, tenant } = self;
         quota.change(before, after);

@@ -26,14 +26,12 @@ impl RetainedIndex {
     }
 
     /// Whether a message fits the limits of its tenant. At a limit, it can still replace one that is no smaller.
-    #[inline]
     pub(crate) fn fits_tenant(&self, message: &Message) -> bool {
         let tenants = self.tenants.as_deref();
         tenants.is_none_or(|tenants| fits(tenants, &self.messages, message))
     }
 
     /// See [`Retained::set`]. It ignores the tenant's limits, because other nodes and the store hold what was admitted before.
-    #[inline]
     pub(crate) fn set(&mut self, message: Arc<Message>) -> Result<(), RetainedFull> {
         let Some(tenants) = &self.tenants else {
             return self.messages.set(message).map(drop);

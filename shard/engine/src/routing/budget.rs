@@ -38,7 +38,6 @@ pub(crate) struct Written {
 
 impl MatchBudget {
     /// Counts the filters or groups that one message has matched.
-    #[inline]
     pub(crate) const fn charge(&mut self, matches: usize) {
         if matches > MATCHES_FREE_MAX {
             self.spent += matches;
@@ -46,7 +45,6 @@ impl MatchBudget {
     }
 
     /// Whether the current source must yield.
-    #[inline]
     pub(crate) const fn is_spent(&self) -> bool {
         self.spent >= MATCHES_PER_TURN_MAX
     }
@@ -63,13 +61,11 @@ impl MatchBudget {
     }
 
     /// How many rings have yielded.
-    #[inline]
     pub(crate) fn deferred_entries(&self) -> usize {
         self.remainders.len()
     }
 
     /// Whether the ring from this shard has yielded.
-    #[inline]
     pub(crate) fn has_entry_of(&self, from: ShardId) -> bool {
         !self.remainders.is_empty() && self.remainders.iter().any(|(shard, _)| *shard == from)
     }

@@ -92,7 +92,6 @@ impl<'a> DeliveryOptions<'a> {
 
 impl<'a> Envelope<'a> {
     /// Wraps a message that borrows from its packet.
-    #[inline]
     pub(crate) fn borrowed(message: MessageRef<'a>, now: Instant) -> Self {
         let expiry_remaining_s = message.expiry.remaining_s(now);
         Self {

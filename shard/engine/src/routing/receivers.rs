@@ -13,7 +13,6 @@ pub(crate) enum Receivers<'a> {
 
 impl<'a> Receivers<'a> {
     /// The subscribers of `matches`; `None` if a session has several of these filters, whose options must be merged.
-    #[inline]
     pub(crate) fn of(
         matches: &[FilterId],
         index: &'a Index,
@@ -45,7 +44,6 @@ impl<'a> Receivers<'a> {
     }
 
     /// Whether no filter has a subscriber. A filter that only shared subscriptions have counts as having one.
-    #[inline]
     pub(crate) const fn is_empty(self) -> bool {
         matches!(self, Self::Listed([]))
     }
@@ -60,7 +58,6 @@ impl<'a> Receivers<'a> {
     }
 
     /// Calls `each` in ascending order of sessions.
-    #[inline]
     pub(crate) fn for_each(self, each: impl FnMut(Subscriber)) {
         match self {
             Self::Filter(filter) => filter.for_each_subscriber(each),

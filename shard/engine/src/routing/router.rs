@@ -101,7 +101,6 @@ impl Router {
     }
 
     /// The route of a topic, or the shards to query for it.
-    #[inline]
     pub(crate) fn lookup(&mut self, key: TopicKey<'_>, info: &ShardInfo) -> Lookup<'_> {
         let (interest, index) = (&self.interest, &self.index);
         self.routes.lookup(key, &info.versions, interest, index)
@@ -164,7 +163,6 @@ impl Router {
     }
 
     /// The filters of this shard that match a topic.
-    #[inline]
     pub(crate) fn local_matches(&mut self, key: TopicKey<'_>) -> &[FilterId] {
         self.routes.local_matches(key, &self.index)
     }

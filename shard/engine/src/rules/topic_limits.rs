@@ -34,7 +34,6 @@ impl TopicLimits {
     /// # Errors
     ///
     /// Why a rule cannot publish to it.
-    #[inline]
     pub(super) fn check(
         self,
         topic: &str,
@@ -73,7 +72,6 @@ impl TopicLimits {
 }
 
 /// Whether a topic or filter is within these limits.
-#[inline]
 pub(crate) fn is_within(text: &str, bytes_max: u16, levels_max: u16) -> bool {
     let levels_max = usize::from(levels_max);
     // Each level needs a byte, so short topics skip the count.

@@ -45,7 +45,6 @@ impl Clients {
     }
 
     /// Like [`Self::is_too_large`], for a delivery that nothing else keeps.
-    #[inline]
     pub(super) fn discard_if_too_large(
         &mut self,
         connection: ConnectionKey,

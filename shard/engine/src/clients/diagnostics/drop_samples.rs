@@ -26,7 +26,6 @@ struct Sample {
 }
 
 impl DropSamples {
-    #[inline]
     pub(super) fn is_due(&self, reason: SampledDrop, now: Instant) -> bool {
         self.due[reason as usize] <= now
     }
@@ -59,7 +58,6 @@ impl DropSamples {
 
 impl Clients {
     /// Keeps a drop as an example, if a sample is due.
-    #[inline]
     pub(crate) fn sample_drop(&mut self, reason: SampledDrop, client: PublisherId, topic: &[u8]) {
         if self.diagnostics.recent.samples.is_due(reason, self.now) {
             self.add_drop_sample(reason, client, topic);
@@ -98,7 +96,6 @@ impl Clients {
     }
 
     /// The same for a publish that other subscriptions are not meant to get.
-    #[inline]
     pub(crate) fn count_routed(&mut self, any: bool) {
         let counters = &mut self.counters;
         counters.messages_publish += 1;
@@ -109,7 +106,6 @@ impl Clients {
     }
 
     /// Counts a message without subscribers that a rule consumed or that is retained, or else offers it as an example of a drop.
-    #[inline]
     pub(crate) fn note_unmatched(&mut self, message: &MessageRef<'_>, is_consumed: bool) {
         if is_consumed {
             self.counters.messages_consumed_by_rules += 1;

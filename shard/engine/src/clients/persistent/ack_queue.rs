@@ -41,7 +41,6 @@ impl Clients {
 
     /// Coalesces a successful PUBACK with the last entry, if that is a PUBACK with the same
     /// watermarks. Returns false otherwise.
-    #[inline]
     pub(crate) fn join_ack_queue(
         &mut self,
         key: ConnectionKey,

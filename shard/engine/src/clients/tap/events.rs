@@ -154,7 +154,6 @@ impl Clients {
     }
 
     /// A delivery is sent for the first time.
-    #[inline]
     pub(crate) fn raise_delivered(
         &mut self,
         key: ConnectionKey,
@@ -177,7 +176,6 @@ impl Clients {
     }
 
     /// A client has sent PUBACK or PUBREC.
-    #[inline]
     pub(crate) fn raise_acked(&mut self, key: ConnectionKey, ack: &wire_mqtt::Ack<'_>, qos: Qos) {
         if self.rules.wants(EventKind::Acked)
             && let Some((key, session)) = self.session_of(key)
@@ -195,7 +193,6 @@ impl Clients {
     }
 
     /// A message for one session is dropped.
-    #[inline]
     pub(crate) fn raise_delivery_dropped(
         &mut self,
         key: SessionKey,
@@ -324,7 +321,6 @@ impl Clients {
 
     /// Raises the authorization event for the topic or filter at index `position`, unless the decision
     /// is pending.
-    #[inline]
     pub(crate) fn raise_authorization(
         &mut self,
         key: SessionKey,

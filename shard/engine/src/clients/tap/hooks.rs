@@ -91,7 +91,6 @@ struct Caller<'a> {
 
 impl Caller<'_> {
     /// Turns the messages and notifications that `hook` has emitted into effects.
-    #[inline]
     fn collect(&mut self, hook: &dyn Hook) {
         if self.cx.publications.is_empty() && self.cx.notifications.is_empty() {
             return;
@@ -192,7 +191,6 @@ impl Clients {
     }
 
     /// Runs the subscribe hooks on the filter `text`, as the client sent it. All must allow it.
-    #[inline]
     pub(crate) fn hook_subscribe(
         &mut self,
         key: SessionKey,
@@ -232,7 +230,6 @@ impl Clients {
     }
 
     /// Sends a session signal to the interested hooks.
-    #[inline]
     pub(crate) fn signal(&mut self, key: SessionKey, signal: Signal<'_>) {
         if self.rules.hooks.signals {
             self.signal_hooks(key, signal);
@@ -249,7 +246,6 @@ impl Clients {
     }
 
     /// Signals a SUBSCRIBE to the interested hooks.
-    #[inline]
     pub(crate) fn signal_subscribe(&mut self, key: SessionKey, subscribe: &Subscribe<'_>) {
         if self.rules.hooks.signals {
             let requests = subscribe.requests.iter();

@@ -174,7 +174,6 @@ impl Engine {
             .scan(self.router.interest(), sender, now, out);
     }
 
-    #[inline]
     pub(super) const fn interest_sync(&mut self) -> InterestSync<'_> {
         InterestSync {
             cluster: &mut self.cluster,

@@ -500,7 +500,6 @@ impl Engine {
         self.replicated_wills().copy_skipped();
     }
 
-    #[inline]
     pub(super) const fn replicated_wills(&mut self) -> ReplicatedWills<'_> {
         ReplicatedWills {
             cluster: &mut self.cluster,
@@ -510,7 +509,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(super) const fn action_buffers(&mut self) -> ActionBuffers<'_> {
         ActionBuffers {
             cluster: &mut self.cluster,

@@ -352,7 +352,6 @@ impl Engine {
 }
 
 /// The properties of a successful CONNACK. `answer` is the final enhanced authentication data.
-#[inline]
 pub(super) fn success_properties<'a>(
     connect: &Connect<'a>,
     negotiated: &Negotiated<'_>,

@@ -94,7 +94,6 @@ impl AuthHandler<'_> {
     }
 
     /// Authenticates a client and loads its stored ACL rules. Returns `None` while waiting for the control plane.
-    #[inline]
     fn grant(
         &mut self,
         key: ConnectionKey,

@@ -7,7 +7,6 @@ const BRIDGE_STATE: &str = "$SYS/broker/connection/";
 
 /// `connect` without blank credentials, and without a bridge's will below `$SYS/`: only the broker
 /// publishes there, but the bridge must still be able to connect.
-#[inline]
 pub(super) fn normalized<'a>(connect: &Connect<'a>) -> Connect<'a> {
     let mut connect = *connect;
     connect.username.take_if(|name| name.is_empty());

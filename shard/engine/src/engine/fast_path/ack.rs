@@ -74,7 +74,6 @@ impl Clients {
 
     /// Applies the acknowledgements at the start of `input`. Returns the bytes consumed, and the session if
     /// messages wait for the room that this made in its window.
-    #[inline]
     pub(super) fn take_acks(
         &mut self,
         key: ConnectionKey,
@@ -165,7 +164,6 @@ fn encode_pubacks(run: &[u8], version: Version, output: &mut Vec<u8>) {
 
 impl Session {
     /// Applies and counts an acknowledgement, and appends any reply to `replies`. Returns false if it was not expected.
-    #[inline]
     fn apply_ack(
         &mut self,
         (kind, id): (AckKind, PacketId),

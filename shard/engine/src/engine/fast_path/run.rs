@@ -27,7 +27,6 @@ impl RunLimits {
 }
 
 /// The publishes at the start of `input`, each with its bytes.
-#[inline]
 pub(super) fn packets(
     mut input: &[u8],
     version: Version,

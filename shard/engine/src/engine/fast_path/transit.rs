@@ -51,7 +51,6 @@ impl Engine {
     /// Delivers the run of similar publishes at offset `at`. Returns its size and the number of
     /// unmatched publishes, or `None` without delivering if a session's subscriptions overlap,
     /// a broadcast or a catch-up is involved, or an expiry interval may have to be reduced.
-    #[inline]
     fn packet_forwarded(
         &mut self,
         packets: &PublishBatchRef<'_>,
@@ -170,7 +169,6 @@ impl Engine {
 }
 
 /// The run that begins with `packet` at offset `at` of a batch, and the number of its publishes.
-#[inline]
 fn run_at<'a>(
     batch: &PublishBatchRef<'a>,
     at: usize,

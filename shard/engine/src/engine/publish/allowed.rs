@@ -12,7 +12,6 @@ use crate::key::{ConnectionKey, SessionKey};
 
 impl Engine {
     /// Runs the hooks and dispatches a PUBLISH. One that `is_repeated` has been delivered before, and goes to no subscriber.
-    #[inline]
     pub(super) fn publish_allowed(
         &mut self,
         ids @ (key, session): (ConnectionKey, SessionKey),

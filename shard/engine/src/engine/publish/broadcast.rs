@@ -47,12 +47,10 @@ impl Broadcasts {
     }
 
     /// Whether a message for these filters may be a broadcast, or could overtake one.
-    #[inline]
     pub(crate) fn affect(&self, matches: &[FilterId], index: &Index) -> bool {
         self.are_possible && !matches.is_empty() && (!self.is_empty() || is_large(matches, index))
     }
 
-    #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
@@ -163,7 +161,6 @@ impl BroadcastHandler<'_> {
     }
 
     /// Delivers all that waits for a session.
-    #[inline]
     pub(crate) fn catch_up(&mut self, session: SessionKey, out: &mut Outputs) {
         if !self.broadcasts.is_empty() {
             self.deliver_to(&[session], usize::MAX, out);

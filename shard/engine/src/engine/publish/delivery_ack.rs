@@ -133,7 +133,6 @@ impl Engine {
     }
 
     /// A client has acknowledged a delivery.
-    #[inline]
     fn note_delivery(&mut self, key: SessionKey, delivery: Option<&Delivery>) {
         if let Some(delivery) = delivery
             && delivery.message().publisher() == PublisherId::BROKER

@@ -113,7 +113,6 @@ impl Engine {
     }
 
     /// Routes a PUBLISH, whose acknowledgement also waits for `retained`.
-    #[inline]
     fn route_publish(
         &mut self,
         (key, session): (ConnectionKey, SessionKey),

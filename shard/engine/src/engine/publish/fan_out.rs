@@ -348,7 +348,6 @@ impl Clients {
     }
 
     /// Delivers to one plain subscription. Returns the session if it is to be disconnected because its queue is full.
-    #[inline]
     pub(crate) fn deliver_to(
         &mut self,
         streams: &mut Streams,
@@ -406,7 +405,6 @@ impl Clients {
     }
 
     /// The QoS and RETAIN flag with which a subscription gets a message.
-    #[inline]
     pub(super) fn options_of(
         &self,
         subscription: Subscription,

@@ -226,7 +226,6 @@ impl Engine {
 
     /// Like [`Self::forward`], but another shard gets the packet's bytes if the envelope has them. It then allocates and frees
     /// its own copy of the message, if it needs one.
-    #[inline]
     fn forward_packet(
         &mut self,
         to: ShardId,
@@ -247,7 +246,6 @@ impl Engine {
     }
 
     /// Sends a message to another shard or node, for which there is room, and returns the number of its entry.
-    #[inline]
     pub(crate) fn forward(
         &mut self,
         to: ShardId,

@@ -38,7 +38,6 @@ pub(crate) struct Ack {
 
 impl Clients {
     /// Adds the certificate of a Sparkplug birth. Like a client's retained message, it is not kept while memory is short.
-    #[inline]
     fn add_certificate(&mut self, message: &MessageRef<'_>, effects: &mut RuleEffects) {
         if self.settings.retained.is_sparkplug_aware
             && let Some(certificate) = sparkplug::certificate_of(message)

@@ -40,7 +40,6 @@ impl Engine {
         }
     }
 
-    #[inline]
     pub(crate) fn commit_turn(&mut self, out: &mut Outputs) {
         self.shard_event(ShardEvent::Committing, self.clients.now, out);
         if let Some(is_behind) = self.clients.store.poll_behind() {

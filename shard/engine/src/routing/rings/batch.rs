@@ -22,7 +22,6 @@ pub(super) struct OpenBatch {
 impl Rings {
     /// Adds a simple publish to the batch of each shard, and returns the number of shards.
     /// [`Self::has_room`] must hold for each. Call [`Self::send_packets`] before any other push.
-    #[inline]
     pub(crate) fn collect(
         &mut self,
         shards: impl Iterator<Item = ShardId>,
@@ -101,7 +100,6 @@ impl Rings {
     }
 
     /// Pushes the simple publishes that were collected.
-    #[inline]
     pub(crate) fn send_packets(&mut self, out: &mut Outputs) {
         if self.batch.sender.is_some() {
             self.send_all(out);

@@ -66,7 +66,6 @@ pub(crate) struct ProxiedState<'a> {
 
 impl Cluster {
     /// `None` unless the connection is proxied.
-    #[inline]
     pub(crate) fn proxied_state(&self, key: ConnectionKey) -> Option<ProxiedState<'_>> {
         self.replicated.as_ref()?.proxy.state_of(key)
     }
@@ -78,7 +77,6 @@ impl Cluster {
     }
 
     /// Whether the connection belongs to the listener of another node.
-    #[inline]
     pub(crate) fn is_tunneled(&self, key: ConnectionKey) -> bool {
         let state = self.replicated.as_ref();
         state.is_some_and(|it| it.proxy.is_tunneled(key))
@@ -109,7 +107,6 @@ impl Engine {
     }
 
     /// Takes the client ID of an authenticated CONNECT on all nodes. Returns the outcome if that cannot go on.
-    #[inline]
     pub(crate) fn acquire_in_cluster(
         &mut self,
         key: ConnectionKey,
@@ -133,7 +130,6 @@ impl Engine {
     }
 
     /// Forwards the packets of a proxied connection, and returns their size or what the driver does next. `None` for any other connection.
-    #[inline]
     pub(crate) fn forward_input(
         &mut self,
         key: ConnectionKey,
@@ -146,7 +142,6 @@ impl Engine {
     }
 
     /// Passes an event to the session of a proxied connection. Returns false for any other connection.
-    #[inline]
     pub(crate) fn forward_event(&mut self, key: ConnectionKey, event: TransportEvent<'_>) -> bool {
         self.cluster.is_proxied(key) && self.cluster.report_transport(key, event, &mut self.clients)
     }
@@ -187,7 +182,6 @@ impl Engine {
     }
 
     /// Gives up the client ID of a removed session, if it has claimed that on all nodes.
-    #[inline]
     pub(crate) fn release_in_cluster(
         &mut self,
         session: SessionKey,

@@ -47,7 +47,6 @@ impl Engine {
     }
 
     /// Whether a client's message must be parked, because the outputs of the selected rules could not be sent on.
-    #[inline]
     pub(crate) fn waits_for_leaders(&mut self) -> bool {
         // A republished message may reach a buffer too.
         self.cluster.is_replicated()
@@ -56,7 +55,6 @@ impl Engine {
     }
 
     /// Whether a client's message must be parked, because the outbox of this shard's partitions is full or has an earlier message of that client.
-    #[inline]
     pub(crate) fn waits_for_outbox(
         &mut self,
         session: SessionKey,
@@ -80,7 +78,6 @@ impl Engine {
 
     /// Whether a retained PUBLISH must be parked before it enters the outbox: a later leader would acknowledge its repetition
     /// without retaining it.
-    #[inline]
     pub(crate) fn awaits_retained_copy(
         &mut self,
         (key, session): (ConnectionKey, SessionKey),
@@ -102,7 +99,6 @@ impl Engine {
 
     /// Commits a replicated session's QoS 2 message to its outbox in place of routing it, and returns what PUBREC waits for.
     /// `None` for any other message.
-    #[inline]
     pub(crate) fn commit_to_outbox(
         &mut self,
         session: SessionKey,
@@ -116,7 +112,6 @@ impl Engine {
 
     /// Sends a QoS 1 or 2 message that replicated sessions may want, and keeps it until their leaders have confirmed it.
     /// `None` if the caller sends it, as always on a standalone broker. `storing` are the shards with stored subscribers.
-    #[inline]
     pub(crate) fn send_to_leaders(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -133,7 +128,6 @@ impl Engine {
     }
 
     /// Delivers a message that was sent in that way to this shard's sessions. Returns false for any other.
-    #[inline]
     pub(crate) fn deliver_as_leader(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -164,7 +158,6 @@ impl Engine {
 
     /// Takes the outputs of rules for the partitions of their action buffers, and returns what to wait for.
     /// A standalone broker leaves them to the caller.
-    #[inline]
     pub(crate) fn send_rule_outputs(
         &mut self,
         appends: &mut Vec<Append>,
@@ -179,7 +172,6 @@ impl Engine {
 
 impl Cluster {
     /// Records that a ring entry has a QoS 1 or 2 message that is awaited, perhaps by a client. Returns false unless `to` is a live node.
-    #[inline]
     pub(crate) fn expect_receipt(
         &mut self,
         (to, entry): (ShardId, u64),
@@ -222,7 +214,6 @@ impl Cluster {
 /// Retained messages.
 impl Engine {
     /// Whether a message may be retained now. Always on a standalone broker.
-    #[inline]
     pub(crate) fn admit_retained(
         &mut self,
         message: &Message,
@@ -242,7 +233,6 @@ impl Engine {
     }
 
     /// Stores a change, and passes it on to the other nodes. Only in a cluster, in place of a write to the journal.
-    #[inline]
     pub(crate) fn replicate_retained(&mut self, event: RetainedEvent<'_>, now: Instant) {
         match event {
             RetainedEvent::Written(message) => {

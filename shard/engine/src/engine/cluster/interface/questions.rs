@@ -118,7 +118,6 @@ impl Cluster {
     ///
     /// A node is picked first, weighted by its members, and then a shard. With a hash strategy,
     /// every node picks the same member.
-    #[inline]
     pub(crate) fn pick_shard(
         &self,
         group: &GroupRoute,

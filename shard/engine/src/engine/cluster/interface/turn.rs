@@ -83,7 +83,6 @@ impl Engine {
     }
 
     /// When the cluster needs a turn, apart from its timer.
-    #[inline]
     pub(crate) fn cluster_due(&self) -> Option<Instant> {
         if self.has_replication_work() {
             return Some(Instant::ZERO);

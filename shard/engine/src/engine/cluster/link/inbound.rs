@@ -85,13 +85,11 @@ impl InboundLinks {
         }
     }
 
-    #[inline]
     pub(super) fn get_mut(&mut self, key: InboundLinkKey) -> Option<&mut InboundLink> {
         self.links.get_mut(&key)
     }
 
     /// The frame number to acknowledge on a link.
-    #[inline]
     pub(super) fn acknowledged(&self, key: InboundLinkKey) -> u64 {
         let link = self.links.get(&key);
         link.map_or(0, |link| link.settled.min(link.progress.due))

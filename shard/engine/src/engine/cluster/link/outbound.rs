@@ -235,7 +235,6 @@ impl OutboundLink {
     }
 
     /// Queues or drops an entry. With `must_keep` it is queued even for a node that is away.
-    #[inline]
     pub(crate) fn push(
         &mut self,
         entry: RingMessage,
@@ -284,7 +283,6 @@ impl OutboundLink {
     }
 
     /// Frees acknowledged frames, and updates the others after a reconnect.
-    #[inline]
     pub(in crate::engine::cluster) fn refresh(&mut self, members: &Members, now: Instant) {
         self.release_frames();
         if self.is_stale {
@@ -295,7 +293,6 @@ impl OutboundLink {
     }
 
     /// Whether the connection is lost and no longer waited for.
-    #[inline]
     pub(crate) fn is_lost(&self, now: Instant) -> bool {
         let is_in_doubt = self.status == PeerStatus::InDoubt;
         self.lost_at

@@ -18,7 +18,6 @@ use crate::persistence::{InboundQos2, Watermarks};
 use crate::routing::Envelope;
 
 impl Replicated {
-    #[inline]
     pub(crate) fn waits_for_outbox(
         &mut self,
         session: SessionKey,

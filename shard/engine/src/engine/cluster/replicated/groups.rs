@@ -39,7 +39,6 @@ impl Replicated {
 
 impl Cluster {
     /// The members on nodes that are live in the producer's view, or `None` if that selects all or none.
-    #[inline]
     pub(in crate::engine::cluster) fn live_members(
         &self,
         group: &GroupRoute,

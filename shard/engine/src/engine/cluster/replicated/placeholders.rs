@@ -68,7 +68,6 @@ fn interest_of(partition: PartitionId, subscription: &str) -> Option<Interested>
 }
 
 /// Whether a message must reach a suspended partition. A shared subscription does not wait while it has a member elsewhere.
-#[inline]
 pub(super) fn needs_suspended(view: &View, route: &Route, scope: Scope) -> bool {
     // A failed node's filters remain in routes.
     let is_live = |group: &&GroupRoute| {

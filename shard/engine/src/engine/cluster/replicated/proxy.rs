@@ -46,7 +46,6 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    #[inline]
     pub(crate) fn state_of(&self, key: ConnectionKey) -> Option<ProxiedState<'_>> {
         let proxied = self.proxied.get(&key)?;
         let streams = proxied.multi_stream.as_deref();
@@ -67,7 +66,6 @@ impl Proxy {
         keys.filter(is_connected).collect()
     }
 
-    #[inline]
     pub(crate) fn is_tunneled(&self, key: ConnectionKey) -> bool {
         self.tunnels.contains(key)
     }
@@ -108,19 +106,16 @@ impl Cluster {
         is_proxied
     }
 
-    #[inline]
     fn proxy(&self) -> Option<&Proxy> {
         Some(&self.replicated.as_deref()?.proxy)
     }
 
-    #[inline]
     fn proxy_mut(&mut self) -> Option<(&mut Proxy, &mut Channels)> {
         let replicated = self.replicated.as_deref_mut()?;
         Some((&mut replicated.proxy, &mut replicated.channels))
     }
 
     /// Whether the connection's session runs on another node.
-    #[inline]
     pub(in crate::engine::cluster) fn is_proxied(&self, key: ConnectionKey) -> bool {
         self.proxied(key).is_some()
     }
@@ -134,7 +129,6 @@ impl Cluster {
         true
     }
 
-    #[inline]
     fn proxied(&self, key: ConnectionKey) -> Option<&Proxied> {
         self.proxy()?.proxied.get(&key)
     }

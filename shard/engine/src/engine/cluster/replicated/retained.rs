@@ -213,7 +213,6 @@ impl CopyAnswers {
 
 impl Cluster {
     /// Requests copies of a retained message that has just been written, unless it has QoS 0.
-    #[inline]
     pub(in crate::engine::cluster) fn copy_retained(
         &mut self,
         message: &Arc<Message>,

@@ -189,7 +189,6 @@ impl ReplicatedWills<'_> {
     }
 
     /// After a pause or while cut off, leaves a due will to the leader with its copy. That knows whether it is published already, or outdated.
-    #[inline]
     pub(crate) fn delegate(&mut self, key: SessionKey, now: Instant) -> Option<()> {
         let state = self.cluster.replicated.as_mut()?;
         let session = self

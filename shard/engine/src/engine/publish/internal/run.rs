@@ -62,7 +62,6 @@ impl Engine {
     }
 
     /// The number of work items ready to run.
-    #[inline]
     pub(crate) fn ready_internal(&self) -> usize {
         self.internal.ready.len()
     }

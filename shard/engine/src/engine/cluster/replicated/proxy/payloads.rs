@@ -86,7 +86,6 @@ impl HeldOutput {
     }
 
     /// Whether [`Self::flush`] has something to do.
-    #[inline]
     pub(super) fn can_flush(&self, channels: &Channels) -> bool {
         let is_ready = |(to, it): (&Endpoint, &ChannelShare)| {
             !it.streams.is_empty() && channels.unsent(*to).start >= it.end
@@ -214,7 +213,6 @@ impl RecentPayloads {
     }
 }
 
-#[inline]
 fn send_copy(key: ConnectionKey, bytes: &[u8], out: &mut Outputs) {
     let start = index(out.bytes.len());
     out.bytes.extend_from_slice(bytes);
