@@ -69,6 +69,12 @@ pub const JOURNAL_BYTES_MAX: u64 = 64 << 20;
 /// Operations in a batch that stays open for later turns. At the limit, it is submitted.
 pub const OPEN_BATCH_OPERATIONS_MAX: usize = 1024;
 
+/// Entries in flight of a batch that waits for their acknowledgements. A batch with more is written.
+pub(crate) const AWAITED_ENTRIES_MAX: usize = 256;
+
+/// Batches in a row whose consumers must have been quicker than the sync before a batch waits for them.
+pub(crate) const QUICK_BATCHES_MIN: u8 = 8;
+
 /// Bytes of such a batch. At the limit, it is submitted.
 pub const OPEN_BATCH_BYTES_MAX: u64 = 1 << 20;
 

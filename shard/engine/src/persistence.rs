@@ -7,6 +7,7 @@
 //! An offline persistent session has only its entry in memory. Its queue is on the disk, and is paged in when it resumes.
 
 mod ack_queue;
+mod ack_wait;
 mod bodies;
 mod coalesce;
 mod deferred;

@@ -1,58 +1,58 @@
-//! Drops the queue entries that a batch both adds and removes.
+//! Drops the messages whose queue entries a batch both adds and removes.
 
-use store_model::{EntryPlace, Operation};
+use store_model::{Enqueue, Operation};
 
-/// Drops each message for a single session together with its removal.
+/// Drops each message together with the removals of all its entries, and returns the number of such messages.
 ///
 /// The store's content stays the same, because a batch is atomic and no entry is written twice. A replicated entry stays,
 /// so that a leader without a majority acknowledges nothing.
-pub(super) fn drop_removed_entries(operations: &mut Vec<Operation>) {
-    let Some(oldest) = operations.iter().find_map(added) else {
-        return;
+pub(super) fn drop_removed_entries(operations: &mut Vec<Operation>) -> u64 {
+    let Some(oldest) = operations.iter().find_map(added).map(|it| it.number) else {
+        return 0;
     };
     let removal = |(index, operation): (usize, &Operation)| {
-        let place = removed(operation).filter(|it| it.number >= oldest.number)?;
-        Some((place, index))
+        let Operation::Remove(place) = operation else {
+            return None;
+        };
+        let entry = (place.number, place.session, place.priority);
+        (place.number >= oldest).then_some((entry, index))
     };
     let mut removals: Vec<_> = operations.iter().enumerate().filter_map(removal).collect();
     if removals.is_empty() {
-        return;
+        return 0;
     }
     removals.sort_unstable();
-    let mut is_kept = vec![true; operations.len()];
+    let (mut is_kept, mut dropped) = (vec![true; operations.len()], 0);
     for (index, operation) in operations.iter().enumerate() {
-        if let Some(place) = added(operation)
-            && let Ok(found) = removals.binary_search_by_key(&place, |it| it.0)
-            && let (_, removed_at) = removals[found]
-            && removed_at > index
-        {
-            (is_kept[index], is_kept[removed_at]) = (false, false);
+        let Some(enqueue) = added(operation) else {
+            continue;
+        };
+        let removed_at = enqueue.entries.iter().map(|entry| {
+            let entry = (enqueue.number, entry.session, entry.priority);
+            let found = removals.binary_search_by_key(&entry, |it| it.0);
+            Some(removals[found.ok()?].1).filter(|at| *at > index)
+        });
+        if removed_at.clone().all(|it| it.is_some()) {
+            removed_at
+                .flatten()
+                .chain([index])
+                .for_each(|it| is_kept[it] = false);
+            dropped += 1;
         }
     }
     let mut is_kept = is_kept.into_iter();
     operations.retain(|_| is_kept.next() == Some(true));
+    dropped
 }
 
-/// The entry that the operation adds, if it does nothing else.
-fn added(operation: &Operation) -> Option<EntryPlace> {
-    if let Operation::Enqueue(enqueue) = operation
-        && let ([entry], None) = (&enqueue.entries[..], &enqueue.receipt)
-        && entry.session.partition().is_none()
-    {
-        return Some(EntryPlace {
-            session: entry.session,
-            priority: entry.priority,
-            number: enqueue.number,
-            is_shared: false,
-        });
-    }
-    None
-}
-
-const fn removed(operation: &Operation) -> Option<EntryPlace> {
-    if let Operation::Remove(place) = operation {
-        Some(*place)
-    } else {
-        None
-    }
+/// The message that the operation adds, if it does nothing else.
+fn added(operation: &Operation) -> Option<&Enqueue> {
+    let Operation::Enqueue(enqueue) = operation else {
+        return None;
+    };
+    let is_local = enqueue
+        .entries
+        .iter()
+        .all(|it| it.session.partition().is_none());
+    (is_local && enqueue.receipt.is_none() && !enqueue.entries.is_empty()).then_some(enqueue)
 }

@@ -10,11 +10,12 @@ use store_model::limits::{
     BATCH_OPERATIONS_MAX, PENDING_READS_MAX, REQUESTS_MAX, UNPOOLED_BYTES_MAX,
 };
 use store_model::{
-    Batch, DiskPressure, Enqueue, Number, Numbers, Operation, Sequence, StoreState, StreamWrite,
-    WallClock,
+    Batch, DiskPressure, Enqueue, EntryPlace, Number, Numbers, Operation, Sequence, StoreState,
+    StreamWrite, WallClock,
 };
 use wire_message::{Instant, ShardId};
 
+use super::ack_wait::AckWait;
 use super::coalesce::drop_removed_entries;
 use super::pacer::Pacer;
 use super::promises::{PromiseId, Promises};
@@ -32,6 +33,17 @@ const RESTART_GAP: u64 = 1 << 36;
 /// The estimated size of an operation without a message.
 const OPERATION_BYTES: u64 = 64;
 
+/// What [`Journal::end_turn`] has done.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Submitted {
+    pub(crate) batches: u64,
+    pub(crate) operations: u64,
+    /// The messages that needed no write.
+    pub(crate) skipped: u64,
+    /// The last batch that is durable because nothing of it, and nothing before it, is left to write.
+    pub(crate) durable: Option<Sequence>,
+}
+
 /// A shard's pending writes to the store.
 #[derive(Debug)]
 pub(crate) struct Journal {
@@ -46,6 +58,9 @@ pub(crate) struct Journal {
     batches: VecDeque<Batch>,
     is_open: bool,
     pacer: Pacer,
+    ack_wait: AckWait,
+    /// The batches that have become durable without the store, which numbers only the others.
+    bypassed: u64,
     /// The number of atomic sections that have begun and not ended.
     atomic_depth: u8,
     /// Whether the last batch is to be synced at once.
@@ -85,6 +100,8 @@ impl Journal {
             pressure_since: Instant::ZERO,
             batches: VecDeque::new(),
             is_open: false,
+            ack_wait: AckWait::new(pacer.interval()),
+            bypassed: 0,
             pacer,
             atomic_depth: 0,
             is_last_urgent: false,
@@ -119,7 +136,7 @@ impl Journal {
         self.state = state;
         if state == StoreState::Failed {
             self.batches.clear();
-            self.close_batch();
+            self.flush();
             self.last = self.last.max(self.durable + 1);
         }
     }
@@ -182,6 +199,20 @@ impl Journal {
         let batch = self.batches.back_mut().expect("a batch is open");
         batch.operations.push(operation);
         batch.sequence
+    }
+
+    /// Records that a consumer has acknowledged an entry. Returns false unless that has removed it from a waiting batch.
+    ///
+    /// No other removal may be moved into an earlier batch: it can be part of a transaction that keeps the message elsewhere.
+    pub(crate) fn acknowledge(&mut self, place: EntryPlace) -> bool {
+        let Some(position) = self.ack_wait.acknowledge(&place) else {
+            return false;
+        };
+        self.operations += 1;
+        self.batches[position]
+            .operations
+            .push(Operation::Remove(place));
+        true
     }
 
     /// Begins a transaction: the following operations are not split across batches.
@@ -299,6 +330,12 @@ impl Journal {
         self.pacer.close();
     }
 
+    /// Like [`Self::close_batch`], and no batch waits for acknowledgements any longer.
+    pub(crate) fn flush(&mut self) {
+        self.close_batch();
+        self.ack_wait.release();
+    }
+
     /// Whether the open batch must be closed when the shard becomes idle.
     pub(crate) fn waits_for_idle(&self) -> bool {
         self.pacer.waits_for_idle()
@@ -306,38 +343,90 @@ impl Journal {
 
     /// When a batch that has stayed open must be submitted.
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        self.pacer.due()
+        self.ack_wait.due().or(self.pacer.due())
     }
 
-    /// Submits as many batches as the store's ring accepts, unless the only one can stay open. Returns the numbers
-    /// of batches and operations submitted, and of messages that needed no write.
-    pub(crate) fn end_turn(&mut self, now: Instant, out: &mut Outputs) -> (u64, u64, u64) {
-        let mut submitted = (0, 0, 0);
+    /// Submits as many batches as the store's ring accepts, except those that wait for acknowledgements or can stay open.
+    pub(crate) fn end_turn(&mut self, now: Instant, out: &mut Outputs) -> Submitted {
+        let mut submitted = Submitted::default();
         if self.last - self.durable > SUBMITTED_MAX / 2 || self.size > JOURNAL_BYTES_MAX / 2 {
             // Sync early, before the journal fills up.
             self.mark_urgent();
-        } else if self.is_open
-            && self.batches.len() == 1
-            && self.batch_sizes.back() < Some(&OPEN_BATCH_BYTES_MAX)
-            && self.pacer.keeps_open(&self.batches[0], now)
+            self.ack_wait.release();
+        } else if self.ack_wait.is_worthwhile() && self.await_acks(now, &mut submitted, out)
+            || self.is_open
+                && self.batches.len() == 1
+                && self.batch_sizes.back() < Some(&OPEN_BATCH_BYTES_MAX)
+                && self.pacer.keeps_open(&self.batches[0], now)
         {
             return submitted;
         }
         self.close_batch();
-        while self.submitted - self.durable < SUBMITTED_MAX {
-            let Some(mut batch) = self.batches.pop_front() else {
-                break;
-            };
-            self.capacity_hint = batch.operations.len();
-            drop_removed_entries(&mut batch.operations);
-            submitted.0 += 1;
-            submitted.1 += batch.operations.len() as u64;
-            // Each message is dropped together with its removal.
-            submitted.2 += (self.capacity_hint - batch.operations.len()) as u64 / 2;
-            self.submitted = batch.sequence.0;
-            out.actions.push(Output::Store(batch));
+        while self.submitted - self.durable < SUBMITTED_MAX
+            && let Some(batch) = self.take_batch(&mut submitted)
+        {
+            self.submit(batch, now, &mut submitted, out);
         }
         submitted
+    }
+
+    /// Ends the batches that their consumers have acknowledged. Returns whether all others can wait for that.
+    fn await_acks(&mut self, now: Instant, submitted: &mut Submitted, out: &mut Outputs) -> bool {
+        while self.ack_wait.pop_acknowledged()
+            && let Some(batch) = self.take_batch(submitted)
+        {
+            let is_first = submitted.durable.map_or(self.durable, |it| it.0) == self.submitted;
+            if is_first && batch.operations.is_empty() {
+                (self.submitted, submitted.durable) = (batch.sequence.0, Some(batch.sequence));
+                self.bypassed += 1;
+            } else {
+                self.submit(batch, now, submitted, out);
+            }
+        }
+        if self.ack_wait.due().is_some_and(|due| due <= now) {
+            self.ack_wait.give_up();
+            return false;
+        }
+        let new = self.batches.len() - self.ack_wait.len();
+        let last = self.batches.back().filter(|_| new == 1 && self.is_open);
+        if last.is_some_and(|it| self.ack_wait.add(it, now)) {
+            self.close_batch();
+        } else if new > 0 {
+            self.ack_wait.release();
+            return false;
+        }
+        true
+    }
+
+    /// Takes the first batch, without the messages that it also removes.
+    fn take_batch(&mut self, submitted: &mut Submitted) -> Option<Batch> {
+        let mut batch = self.batches.pop_front()?;
+        self.capacity_hint = batch.operations.len();
+        submitted.skipped += drop_removed_entries(&mut batch.operations);
+        Some(batch)
+    }
+
+    fn submit(
+        &mut self,
+        mut batch: Batch,
+        now: Instant,
+        submitted: &mut Submitted,
+        out: &mut Outputs,
+    ) {
+        submitted.batches += 1;
+        submitted.operations += batch.operations.len() as u64;
+        self.ack_wait.submitted(&batch, now);
+        self.submitted = batch.sequence.0;
+        batch.sequence.0 -= self.bypassed;
+        out.actions.push(Output::Store(batch));
+    }
+
+    /// Takes the store's report that its batches up to `through` are durable, and returns the last one's number in the journal.
+    pub(crate) fn store_reported(&mut self, through: Sequence, now: Instant) -> Sequence {
+        // A batch bypasses the store only while that has no other, so all that it reports later came after it.
+        let through = Sequence(through.0 + self.bypassed);
+        self.ack_wait.durable(through, now);
+        through
     }
 
     /// Takes the retained writes of a cluster node out of the unsubmitted batches, in order.
@@ -362,7 +451,7 @@ impl Journal {
     /// Whether a batch could be submitted now.
     pub(crate) fn has_work(&self) -> bool {
         self.batches
-            .front()
+            .get(self.ack_wait.len())
             .is_some_and(|it| !self.pacer.covers(it))
             && self.submitted - self.durable < SUBMITTED_MAX
     }
@@ -422,6 +511,10 @@ impl Journal {
 
     /// Asserts what holds between turns.
     pub(super) fn check_invariants(&self) {
+        assert!(
+            self.ack_wait.len() <= self.batches.len(),
+            "a waiting batch is not submitted"
+        );
         assert_eq!(self.atomic_depth, 0, "an atomic section ends in its turn");
         assert!(
             self.durable <= self.submitted && self.submitted <= self.last,

@@ -1,5 +1,7 @@
 //! Decides how long a shard's batch stays open, so that the writes of several turns share one commit.
 
+use core::time::Duration;
+
 use store_model::{Batch, Operation};
 use wire_message::Instant;
 
@@ -29,6 +31,10 @@ impl Pacer {
             settings,
             open: None,
         }
+    }
+
+    pub(super) const fn interval(&self) -> Duration {
+        self.settings.interval
     }
 
     /// When the open batch must be submitted.

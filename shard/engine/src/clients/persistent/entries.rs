@@ -228,7 +228,14 @@ impl Clients {
         packet_id: PacketId,
     ) {
         match delivery {
-            Some(delivery) => self.write_removal(session, delivery, Some(packet_id)),
+            Some(delivery) => {
+                let record = delivery.record().filter(|it| !it.has_flight);
+                if !record
+                    .is_some_and(|it| self.store.journal_mut().acknowledge(place(session, it)))
+                {
+                    self.write_removal(session, delivery, Some(packet_id));
+                }
+            }
             None if session.0 != 0 => {
                 self.store
                     .push(Operation::DropFlight { session, packet_id });

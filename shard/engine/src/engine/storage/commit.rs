@@ -57,15 +57,19 @@ impl Engine {
 
     #[inline(never)]
     fn submit_batches(&mut self, out: &mut Outputs) {
-        let clients = &mut self.clients;
+        let (now, clients) = (self.clients.now, &mut self.clients);
         // A read sees only submitted writes.
         if clients.has_reads() || self.stopping.has_begun() {
-            clients.store.journal_mut().close_batch();
+            clients.store.journal_mut().flush();
         }
-        let (batches, operations, skipped) = clients.store.journal_mut().end_turn(clients.now, out);
-        clients.counters.store_batches += batches;
-        clients.counters.store_operations += operations;
-        clients.counters.store_skipped += skipped;
+        let submitted = clients.store.journal_mut().end_turn(now, out);
+        clients.counters.store_batches += submitted.batches;
+        clients.counters.store_operations += submitted.operations;
+        clients.counters.store_skipped += submitted.skipped;
+        if let Some(through) = submitted.durable {
+            self.handle_journal_event(Event::Durable { through }, now, out);
+            self.settle(now, out);
+        }
     }
 
     /// Whether [`Self::end_turn`] has writes or reads to submit.
@@ -85,6 +89,13 @@ impl Engine {
         self.clients.exchange_quota();
         if self.cluster.is_replicated() {
             self.shard_event(ShardEvent::Store(event), now, out);
+        } else if let Event::Durable { through } = event {
+            let through = self
+                .clients
+                .store
+                .journal_mut()
+                .store_reported(through, now);
+            self.handle_journal_event(Event::Durable { through }, now, out);
         } else {
             self.handle_journal_event(event, now, out);
         }

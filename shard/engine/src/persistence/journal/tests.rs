@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use store_model::{EntryPlace, Home, Origin, Queued, Receipt, UnixMillis};
 use wire_message::{Expiry, MessageRef, Provenance, PublisherId, Qos, TopicRef};
+use wire_mqtt::PacketId;
 
 use super::*;
 use crate::limits::OPEN_BATCH_OPERATIONS_MAX;
+use crate::limits::QUICK_BATCHES_MIN;
 use crate::settings::CommitSettings;
 
 const START: Instant = Instant::from_secs(10);
@@ -187,12 +189,16 @@ fn enqueue(journal: &mut Journal, change: fn(&mut Enqueue)) -> Number {
 }
 
 fn remove(journal: &mut Journal, number: Number) {
-    journal.push(Operation::Remove(EntryPlace {
-        session: Number(1),
+    journal.push(Operation::Remove(place(1, number)));
+}
+
+const fn place(session: u64, number: Number) -> EntryPlace {
+    EntryPlace {
+        session: Number(session),
         priority: 0,
         number,
         is_shared: false,
-    }));
+    }
 }
 
 #[test]
@@ -290,7 +296,8 @@ fn a_turn_counts_the_messages_that_it_does_not_write() {
     remove(&mut journal, first);
     remove(&mut journal, last);
     journal.close_batch();
-    assert_eq!(journal.end_turn(START, &mut Outputs::default()), (1, 1, 2));
+    let turn = journal.end_turn(START, &mut Outputs::default());
+    assert_eq!((turn.batches, turn.operations, turn.skipped), (1, 1, 2));
 }
 
 #[test]
@@ -340,4 +347,156 @@ fn a_removal_cancels_no_message_that_has_other_effects() {
         remove(&mut journal, number);
         assert_eq!(submitted(&mut journal)[0].operations.len(), 2);
     }
+}
+
+const SYNC: Duration = Duration::from_millis(2);
+
+/// A shard that becomes idle after each turn, and a store that takes [`SYNC`].
+struct Idle {
+    journal: Journal,
+    now: Instant,
+    /// The batches that the store has been given.
+    written: Vec<Batch>,
+}
+
+impl Idle {
+    /// One whose consumers have acknowledged enough batches, either before or after each was durable.
+    fn new(is_quick: bool) -> Self {
+        let mut idle = Self {
+            journal: journal(),
+            now: START,
+            written: Vec::new(),
+        };
+        for _ in 0..QUICK_BATCHES_MIN {
+            let number = idle.send(1);
+            assert_eq!(idle.turn(), (1, None));
+            if is_quick {
+                assert!(!idle.journal.acknowledge(place(1, number)));
+            }
+            idle.sync();
+        }
+        idle
+    }
+
+    /// Sends a message to the sessions from 1 to `sessions`.
+    fn send(&mut self, sessions: u64) -> Number {
+        let number = publish(&mut self.journal, |it| {
+            it.entries[0].packet_id = PacketId::new(1)
+        });
+        let batch = self.journal.batches.back_mut().unwrap();
+        if let Some(Operation::Enqueue(it)) = batch.operations.last_mut() {
+            let first = it.entries[0].clone();
+            it.entries.extend((2..=sessions).map(|it| Queued {
+                session: Number(it),
+                ..first.clone()
+            }));
+        }
+        number
+    }
+
+    /// The number of batches that are submitted, and the last that is durable without the store.
+    fn turn(&mut self) -> (usize, Option<u64>) {
+        let mut out = Outputs::default();
+        let mut durable = self.journal.end_turn(self.now, &mut out).durable;
+        if self.journal.waits_for_idle() {
+            self.journal.close_batch();
+            durable = durable.or(self.journal.end_turn(self.now, &mut out).durable);
+        }
+        let count = out.actions.len();
+        for output in out.actions {
+            if let Output::Store(batch) = output {
+                assert_eq!(batch.sequence.0, self.written.len() as u64 + 1);
+                self.written.push(batch);
+            }
+        }
+        let durable = durable.map(|it| self.journal.durable(it).0);
+        self.journal.check_invariants();
+        (count, durable)
+    }
+
+    fn sync(&mut self) {
+        self.now = self.now + SYNC;
+        let through = self
+            .journal
+            .store_reported(Sequence(self.written.len() as u64), self.now);
+        self.journal.durable(through);
+    }
+}
+
+#[test]
+fn a_message_is_durable_without_the_store_once_all_its_consumers_have_acknowledged_it() {
+    let mut idle = Idle::new(true);
+    let first = idle.send(2);
+    assert_eq!(idle.turn(), (0, None));
+    let (first_batch, second) = (idle.journal.written().0, idle.send(1));
+    assert_eq!(idle.turn(), (0, None));
+    assert!(idle.journal.acknowledge(place(2, first)));
+    assert_eq!(idle.turn(), (0, None));
+    assert!(idle.journal.acknowledge(place(1, first)));
+    assert_eq!(idle.turn(), (0, Some(first_batch)));
+    assert!(idle.journal.acknowledge(place(1, second)));
+    assert_eq!(idle.turn(), (0, Some(first_batch + 1)));
+    write(&mut idle.journal);
+    assert_eq!(idle.turn(), (1, None));
+    assert!(!idle.journal.is_settled());
+    idle.sync();
+    assert!(idle.journal.is_settled());
+}
+
+#[test]
+fn nothing_waits_for_slow_or_offline_consumers() {
+    let mut slow = Idle::new(false);
+    slow.send(1);
+    assert_eq!(slow.turn(), (1, None));
+    let mut quick = Idle::new(true);
+    publish(&mut quick.journal, |_| {});
+    assert_eq!(quick.turn(), (1, None));
+}
+
+#[test]
+fn a_wait_lasts_no_longer_than_a_sync_and_is_not_repeated() {
+    let mut idle = Idle::new(true);
+    let number = idle.send(2);
+    assert_eq!(idle.turn(), (0, None));
+    assert!(idle.journal.acknowledge(place(1, number)));
+    let due = idle.journal.next_timeout().unwrap();
+    assert!(idle.now + SYNC / 2 < due && due <= idle.now + SYNC);
+    idle.now = due;
+    assert_eq!(idle.turn(), (1, None));
+    let batch = idle.written.last().unwrap();
+    assert!(
+        batch.urgent
+            && matches!(
+                batch.operations[..],
+                [Operation::Enqueue(_), Operation::Remove(_)]
+            )
+    );
+    idle.send(1);
+    assert_eq!(idle.turn(), (1, None));
+}
+
+#[test]
+fn another_write_ends_the_wait_and_cancels_no_waiting_message() {
+    let mut idle = Idle::new(true);
+    let number = idle.send(1);
+    assert_eq!(idle.turn(), (0, None));
+    remove(&mut idle.journal, number);
+    write(&mut idle.journal);
+    assert_eq!(idle.turn(), (2, None));
+    assert!(matches!(
+        idle.written[idle.written.len() - 2].operations[..],
+        [Operation::Enqueue(_)]
+    ));
+}
+
+#[test]
+fn an_acknowledged_batch_is_not_durable_before_an_earlier_one() {
+    let mut idle = Idle::new(true);
+    write(&mut idle.journal);
+    assert_eq!(idle.turn(), (1, None));
+    let number = idle.send(1);
+    assert_eq!(idle.turn(), (0, None));
+    assert!(idle.journal.acknowledge(place(1, number)));
+    assert_eq!(idle.turn(), (1, None));
+    assert!(idle.written.last().unwrap().urgent);
 }

@@ -1,0 +1,167 @@
+//! Keeps batches from the store while their consumers are about to acknowledge them, so that they need no write.
+
+use core::time::Duration;
+use std::collections::VecDeque;
+
+use store_model::{Batch, EntryPlace, Number, Operation, Queued, Sequence};
+use wire_message::{Instant, Qos};
+
+use crate::limits::{AWAITED_ENTRIES_MAX, QUICK_BATCHES_MIN};
+
+/// The batches that wait for acknowledgements, and whether waiting has been quicker than a sync.
+#[derive(Debug)]
+pub(super) struct AckWait {
+    /// The longest wait. Zero: none.
+    limit: Duration,
+    /// One for each of the journal's first unsubmitted batches.
+    waiting: VecDeque<Unacknowledged>,
+    /// A submitted batch that shows whether waiting would have helped.
+    sample: Option<(Sequence, Unacknowledged)>,
+    /// How many samples in a row were acknowledged before they were durable.
+    quick_batches: u8,
+    /// The moving average of the time until a sample is durable.
+    sync_time: Duration,
+}
+
+/// The entries of a batch that are in flight, by message and session.
+#[derive(Debug)]
+struct Unacknowledged {
+    entries: VecDeque<(Number, Number)>,
+    since: Instant,
+}
+
+impl AckWait {
+    pub(super) const fn new(limit: Duration) -> Self {
+        Self {
+            limit,
+            waiting: VecDeque::new(),
+            sample: None,
+            quick_batches: 0,
+            sync_time: Duration::ZERO,
+        }
+    }
+
+    /// The number of batches that wait.
+    pub(super) fn len(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// Whether a batch waits, or could.
+    pub(super) const fn is_worthwhile(&self) -> bool {
+        self.quick_batches >= QUICK_BATCHES_MIN
+    }
+
+    /// Makes the batch after the waiting ones wait too, if acknowledgements can cancel its messages. Only a batch that somebody
+    /// waits for begins a wait.
+    pub(super) fn add(&mut self, batch: &Batch, now: Instant) -> bool {
+        let is_first = self.waiting.is_empty();
+        let added = Unacknowledged::of(batch, now)
+            .filter(|it| !is_first || batch.urgent && !it.entries.is_empty());
+        added.map(|it| self.waiting.push_back(it)).is_some()
+    }
+
+    /// Records a consumer's acknowledgement. Returns the position of the waiting batch that has its entry.
+    pub(super) fn acknowledge(&mut self, place: &EntryPlace) -> Option<usize> {
+        if let Some((_, sample)) = &mut self.sample {
+            sample.remove(place);
+        }
+        self.waiting.iter_mut().position(|it| it.remove(place))
+    }
+
+    /// When the first batch must be submitted. It is due at once if it is acknowledged.
+    pub(super) fn due(&self) -> Option<Instant> {
+        let first = self.waiting.front()?;
+        let wait = self.sync_time.min(self.limit);
+        Some(if first.entries.is_empty() {
+            first.since
+        } else {
+            first.since + wait
+        })
+    }
+
+    /// Ends the wait of the first batch if it is acknowledged.
+    pub(super) fn pop_acknowledged(&mut self) -> bool {
+        self.waiting
+            .pop_front_if(|it| it.entries.is_empty())
+            .is_some()
+    }
+
+    /// Ends all waits.
+    pub(super) fn release(&mut self) {
+        self.waiting.clear();
+    }
+
+    /// Ends all waits because one has taken as long as a sync. Batches wait again once enough samples have been quick.
+    pub(super) fn give_up(&mut self) {
+        self.release();
+        self.quick_batches = 0;
+    }
+
+    /// Takes a batch that is submitted for a sync as the sample, unless there is one.
+    pub(super) fn submitted(&mut self, batch: &Batch, now: Instant) {
+        if self.sample.is_none() && batch.urgent && !self.limit.is_zero() {
+            let sample = Unacknowledged::of(batch, now).filter(|it| !it.entries.is_empty());
+            self.sample = sample.map(|it| (batch.sequence, it));
+        }
+    }
+
+    pub(super) fn durable(&mut self, through: Sequence, now: Instant) {
+        let Some((_, sample)) = self.sample.take_if(|(sequence, _)| *sequence <= through) else {
+            return;
+        };
+        let took = now.since(sample.since).min(self.limit);
+        self.sync_time = (self.sync_time * 3 + took) / 4;
+        if sample.entries.is_empty() {
+            self.quick_batches = self.quick_batches.saturating_add(1);
+        } else {
+            self.give_up();
+        }
+    }
+}
+
+impl Unacknowledged {
+    /// `None` unless the batch is small, and only removes entries or adds ones that are in flight.
+    fn of(batch: &Batch, since: Instant) -> Option<Self> {
+        if batch.operations.len() > 2 * AWAITED_ENTRIES_MAX {
+            return None;
+        }
+        let mut all = Self {
+            entries: VecDeque::new(),
+            since,
+        };
+        for operation in &batch.operations {
+            if let Operation::Remove(place) = operation {
+                all.remove(place);
+            } else if let Operation::Enqueue(enqueue) = operation
+                && enqueue.receipt.is_none()
+                && all.entries.len() + enqueue.entries.len() <= AWAITED_ENTRIES_MAX
+                && enqueue.entries.iter().all(is_in_flight)
+            {
+                all.entries.extend(
+                    enqueue
+                        .entries
+                        .iter()
+                        .map(|it| (enqueue.number, it.session)),
+                );
+            } else {
+                return None;
+            }
+        }
+        Some(all)
+    }
+
+    fn remove(&mut self, place: &EntryPlace) -> bool {
+        let position = self
+            .entries
+            .iter()
+            .position(|it| *it == (place.number, place.session));
+        position.and_then(|it| self.entries.remove(it)).is_some()
+    }
+}
+
+/// QoS 2 is sent only once it is durable, and a replicated entry is always written.
+fn is_in_flight(entry: &Queued) -> bool {
+    entry.packet_id.is_some()
+        && entry.qos == Qos::AtLeastOnce
+        && entry.session.partition().is_none()
+}
