@@ -42,7 +42,7 @@ impl Engine {
         out: &mut Outputs,
     ) -> Result<(), LinkError> {
         // This link may have stayed open during a cut in which another node went on without this one.
-        if (self.cluster.replicated.as_mut()).is_some_and(|it| it.end_silence()) {
+        if (self.cluster.replicated.as_mut()).is_some_and(|it| it.end_silence(key.peer, now)) {
             self.clients.now = now;
             self.reopen_inbound_link(key, out);
         }

@@ -8,7 +8,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_link::link::{DeliveryTag, Epoch};
-use cluster_link::{NodeId, Peer};
+use cluster_link::{NodeId, PEERS_MAX, Peer};
 use shard_replication::PartitionMap;
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
@@ -35,6 +35,8 @@ pub(super) struct Absence {
     silent_at: Instant,
     /// Whether no link has had frames since then.
     awaits_frames: bool,
+    /// When a link last had frames, by peer.
+    frames_at: Vec<Instant>,
     /// Until when all publishes of older connections wait after it, and not only retained ones.
     holds_all_until: Instant,
     /// From the end of the last pause or cut, until the shard has found its closed connections and rejoined the cluster.
@@ -55,6 +57,7 @@ impl Absence {
     pub(super) fn new(failover_timeout: Duration) -> Self {
         Self {
             failover_timeout,
+            frames_at: vec![Instant::ZERO; PEERS_MAX],
             ..Self::default()
         }
     }
@@ -66,6 +69,11 @@ impl Absence {
     /// Whether the other nodes may go on after a pause or a cut of this length. They count from the last heartbeat before it.
     pub(super) fn allows_failover(&self, length: Duration) -> bool {
         length >= self.failover_timeout * 3 / 4
+    }
+
+    /// For how long no link from a node has had frames.
+    pub(super) fn link_silence(&self, peer: Peer, now: Instant) -> Duration {
+        now.since(self.frames_at[usize::from(peer.0)])
     }
 
     /// Records that a majority is silent on its links, and on channels that are still open.
@@ -182,7 +190,8 @@ impl Replicated {
     }
 
     /// Records that a link has frames, and returns whether they are the first after a silence.
-    pub(crate) fn end_silence(&mut self) -> bool {
+    pub(crate) fn end_silence(&mut self, from: Peer, now: Instant) -> bool {
+        self.absence.frames_at[usize::from(from.0)] = now;
         core::mem::take(&mut self.absence.awaits_frames)
     }
 

@@ -293,13 +293,12 @@ impl Engine {
     /// Begins to disconnect the hosted clients of a shard that may not learn that it is deposed: it is in a minority, or its disk hangs.
     pub(super) fn check_isolation(&mut self, now: Instant) {
         let knows_new_node = self.cluster.knows_unregistered_node();
-        let (members, versions) = (&self.cluster.members, &self.info.versions);
-        let link_silence = |node| Some(now.since(versions.heard_at(members.peer(node)?)));
+        let members = &self.cluster.members;
         let state = self
             .cluster
             .replicated
             .as_mut()
-            .expect("sessions are replicated");
+            .expect("replication is enabled");
         let (mut live, mut reached, mut heard) = (0, 0, 0);
         state.channels.tick();
         let nodes = state
@@ -313,8 +312,10 @@ impl Engine {
             let silence = state.channels.silent_ticks(member).or(is_own.then_some(0));
             let silence = silence.map(|it| Duration::from_millis(RETRY_INTERVAL_MS.into()) * it);
             // A node whose links carry frames is not cut off, however slow its channel is.
-            let silence =
-                silence.map(|it| link_silence(member.node).map_or(it, |link| link.min(it)));
+            let link = members
+                .peer(member.node)
+                .map(|it| state.absence.link_silence(it, now));
+            let silence = silence.map(|it| link.unwrap_or(it).min(it));
             reached += usize::from(silence.is_some());
             heard += usize::from(silence.is_some_and(|it| !state.absence.allows_failover(it)));
         }
