@@ -12,6 +12,15 @@ use crate::seeds::{default_seeds, selected};
 /// Number of parallel tests that share the seeds.
 const PARTS: u64 = 4;
 
+/// In 205, a cut ends before the channels close. In 677, a channel is slow while the links work.
+#[test]
+fn a_node_catches_up_after_a_short_cut_but_not_after_a_slow_channel() {
+    for seed in [205, 677] {
+        let violation = run_replicated(seed, false).violation;
+        assert_eq!(violation.map(|it| it.to_string()), None, "SIM_SEED={seed}");
+    }
+}
+
 /// The number of seeds from which each part must reach every counted situation.
 const COVERING_SEEDS: u64 = 200;
 

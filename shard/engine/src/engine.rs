@@ -30,13 +30,10 @@ use self::authorize::Recheck;
 use self::cluster::Cluster;
 use self::fast_path::FastPathBuffers;
 use self::publish::{Broadcasts, Delayed, InternalPublishes, Shedding};
-use crate::group_backlog::GroupBacklog;
-use crate::stopping::Stopping;
-use crate::subscribing::Subscribing;
-
 use crate::admission::Refused;
 use crate::catalog::Catalog;
 use crate::clients::{Clients, Connection};
+use crate::group_backlog::GroupBacklog;
 use crate::interface::{GroupPick, Handover, Input, MemoryPressure, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::metrics::Counters;
@@ -44,7 +41,9 @@ use crate::retained::{RetainedBarrier, RetainedStore};
 use crate::rng::Rng;
 use crate::routing::{MatchBudget, Rings, Router};
 use crate::settings::{ListenerId, Settings, ShardInfo};
+use crate::stopping::Stopping;
 use crate::streams::Streams;
+use crate::subscribing::Subscribing;
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub use self::cluster::fuzz;
@@ -134,9 +133,7 @@ impl Engine {
             clients: Clients::new(settings, &info, now),
             info,
         };
-        engine
-            .retained
-            .schedule_sweep(0, &mut engine.clients.timers, now);
+        engine.retained.arm_sweep(&mut engine.clients.timers, now);
         let declared = &engine.clients.settings.streams;
         if engine.info.store.is_some() && !declared.is_empty() {
             engine.clients.catalog = Catalog::new(declared, engine.info.seed);

@@ -181,7 +181,6 @@ pub(crate) struct BacklogHandler<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) now: Instant,
     pub(crate) router: &'a Router,
-
     pub(crate) info: &'a ShardInfo,
 }
 

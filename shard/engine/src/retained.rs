@@ -76,7 +76,7 @@ impl RetainedStore {
         &self.messages
     }
 
-    /// For changes that are stored or replicated already.
+    /// For changes that the caller stores or replicates itself.
     pub(crate) const fn messages_mut(&mut self) -> &mut RetainedIndex {
         &mut self.messages
     }
@@ -162,7 +162,7 @@ impl RetainedStore {
         self.settings = settings.clone();
         self.messages.set_limits(limits(settings));
         if now + settings.sweep_interval < self.sweep_at {
-            self.schedule_sweep(0, timers, now);
+            self.arm_sweep(timers, now);
         }
     }
 
@@ -177,13 +177,18 @@ impl RetainedStore {
     }
 
     /// Schedules the next sweep: for the next turn if this one has `removed` all that its budget allows.
-    pub(crate) fn schedule_sweep(&mut self, removed: usize, timers: &mut Timers, now: Instant) {
+    pub(crate) fn end_sweep(&mut self, removed: usize, timers: &mut Timers, now: Instant) {
         if removed < TIMERS_PER_TURN_MAX {
-            self.sweep_at = now + self.settings.sweep_interval;
-            timers.schedule(self.sweep_at, TimerId::Retained);
+            self.arm_sweep(timers, now);
         } else {
             timers.schedule(now + Duration::from_nanos(1), TimerId::Retained);
         }
+    }
+
+    /// Schedules a sweep after the configured interval.
+    pub(crate) fn arm_sweep(&mut self, timers: &mut Timers, now: Instant) {
+        self.sweep_at = now + self.settings.sweep_interval;
+        timers.schedule(self.sweep_at, TimerId::Retained);
     }
 
     /// Whether this turn's budget allows a replay to query a filter.

@@ -136,7 +136,7 @@ impl Stopping {
         bytes
     }
 
-    /// Each connection adds a millisecond to the stall timeout, up to the driver's limit: a large shutdown has longer pauses.
+    /// Begins the shutdown. Each connection adds a millisecond to the stall timeout, up to the driver's limit: a large shutdown has longer pauses.
     pub(crate) fn begin(&mut self, connections: usize, load: &Workload, now: Instant) {
         assert!(!self.has_begun(), "a shard stops once");
         let wanted = STALL_TIMEOUT_MIN + Duration::from_millis(connections as u64);

@@ -1,6 +1,7 @@
 //! Streams and queues: those that a shard leads, and the readers of its sessions. See `design/streams.md`.
 //!
-//! [`Streams`] has the state. [`StreamHandler`] changes it, and returns [`StreamAction`]s for all that is outside of it:
+//! [`Streams`] has the state. [`StreamHandler`] changes it and the tables that it borrows, and returns a
+//! [`StreamAction`] for what concerns other shards, nodes or clients.
 //!
 //! | File | Job |
 //! | --- | --- |
@@ -82,7 +83,7 @@ pub(crate) struct Streams {
     is_ticking: bool,
 }
 
-/// What the engine must do for streams, in this order.
+/// What the engine must do for streams, in the order in which they are returned.
 #[derive(Debug)]
 pub(crate) enum StreamAction {
     /// Run the leaders and readers at the end of this call.
@@ -124,7 +125,7 @@ pub(crate) struct StreamHandler<'a> {
     pub(crate) info: &'a ShardInfo,
     /// The number of partitions, in a cluster.
     pub(crate) partitions: Option<u16>,
-    /// Whether this shard leads a partition and has loaded it. True without one.
+    /// Whether this shard leads a partition and has loaded it. True for `None`.
     pub(crate) serves: &'a dyn Fn(Option<u16>) -> bool,
     pub(crate) now: Instant,
     pub(crate) actions: Vec<StreamAction>,
@@ -143,7 +144,7 @@ struct Requester {
 type Replies = Vec<(Requester, u64, StreamBody)>;
 
 impl Streams {
-    /// Whether any stream is declared, stored or read here.
+    /// Whether any stream is declared, stored, read or queried here.
     pub(crate) const fn is_in_use(&self) -> bool {
         self.is_ticking
     }

@@ -33,7 +33,7 @@ pub(crate) use self::check::FilterCheck;
 pub(crate) use self::register::{Registration, SubscriptionHandler};
 pub(crate) use self::request::{Requested, start_property, violation_in, wait_property};
 
-/// The requests that await confirmations. One for each connection at the most.
+/// The requests that await confirmations. A client is not read while it has one, and each other one has a caller that waits.
 #[derive(Debug)]
 pub(crate) struct Subscribing {
     pending: Slab<Pending, OfSubscribe>,
@@ -76,7 +76,7 @@ struct Pending {
     request: SubscribeRequest,
     /// How many of the items have been started.
     started: usize,
-    /// Outstanding confirmations. One stands for the caller, until it has sent all requests.
+    /// Outstanding confirmations. One stands for the caller, until it has asked all owners.
     awaited: usize,
     /// Those that have yet to begin.
     barriers: Barriers,
@@ -99,8 +99,11 @@ pub(crate) struct Item {
 /// What follows the last outstanding confirmation.
 #[derive(Debug)]
 pub(crate) enum Confirmed {
-    /// Have the owners of these filters pass a barrier, which with `true` is that of a replicated session. Then confirm once more.
-    Barrier(Vec<TopicFilter>, bool),
+    /// Have the owners of the filters pass a barrier, and then confirm once more.
+    Barrier {
+        filters: Vec<TopicFilter>,
+        is_replicated: bool,
+    },
     /// Send the reply.
     Complete(SubscribeRequest),
 }
@@ -159,7 +162,7 @@ impl Subscribing {
     }
 
     /// The session and the filter of an item that must claim its topic before it is registered.
-    pub(crate) fn claim(
+    pub(crate) fn claim_of(
         &self,
         key: SubscribeKey,
         position: usize,
@@ -203,7 +206,10 @@ impl Subscribing {
             let filters = items
                 .iter()
                 .filter_map(|it| Some(it.accepted()?.filter().to_owned()));
-            return Some(Confirmed::Barrier(filters.collect(), is_replicated));
+            return Some(Confirmed::Barrier {
+                filters: filters.collect(),
+                is_replicated,
+            });
         }
         Some(Confirmed::Complete(self.pending.remove(key)?.request))
     }

@@ -4,8 +4,7 @@ use core::time::Duration;
 
 use wire_message::Instant;
 
-use super::Connections;
-use super::{Clients, Wait};
+use super::{Clients, Connections, Wait};
 use crate::admission::Cost;
 use crate::interface::{Output, Outputs};
 use crate::key::ConnectionKey;

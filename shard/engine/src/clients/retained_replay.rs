@@ -7,7 +7,6 @@ use std::sync::Arc;
 use shard_topics::{RetainedCursor, Subscription, SubscriptionId};
 use wire_message::{Instant, Message, Qos, ShardId, ShardSet, TopicFilter, TopicName, TopicRef};
 
-use super::Clients;
 use crate::interface::Unrouted;
 use crate::limits::SUPERSEDED_MAX;
 
@@ -153,8 +152,6 @@ impl RetainedReplay {
         Some(latest + LIVE_COPY_WAIT).filter(|_| self.superseded.len() < SUPERSEDED_MAX)
     }
 }
-
-impl Clients {}
 
 /// The initial and maximum backoff for a shard that is not ready.
 pub(crate) const BACKOFF_MIN: Duration = Duration::from_millis(4);

@@ -19,8 +19,7 @@ use super::publish::InternalPublishes;
 use crate::clients::{Clients, Connection, EventClient};
 use crate::interface::{Cause, SampledDrop};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::routing::Router;
-use crate::routing::text_of;
+use crate::routing::{Router, text_of};
 use crate::settings::ShardInfo;
 
 /// A message about a client below `$SYS`: the last level of its topic, and the fields that are particular to it.

@@ -163,7 +163,6 @@ impl Engine {
             settings: &self.clients.settings,
             now: self.clients.now,
             router: &self.router,
-
             info: &self.info,
         }
     }

@@ -89,7 +89,7 @@ impl Engine {
             .len()
             .max(self.sweep_tombstones(TIMERS_PER_TURN_MAX, now));
         self.retained
-            .schedule_sweep(removed, &mut self.clients.timers, now);
+            .end_sweep(removed, &mut self.clients.timers, now);
     }
 
     /// A chunk for a new subscription; `None`: ask again, because its messages are being fetched from

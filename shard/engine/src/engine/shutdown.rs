@@ -83,7 +83,7 @@ impl Engine {
                         self.publish_will_for_stop(key, now);
                     }
                 }
-                StopStep::Disconnect(keys, can_wait) => {
+                StopStep::Disconnect { keys, can_wait } => {
                     for key in keys {
                         self.disconnect_for_stop(key, can_wait, now, out);
                     }
@@ -147,7 +147,7 @@ impl Engine {
                 .connections
                 .get(key)
                 .zip(self.clients.sessions.get(session));
-            if !(can_wait && client.is_some_and(|it| self.stopping.awaits(key, it.0, it.1))) {
+            if !(can_wait && client.is_some_and(|it| self.stopping.spare(key, it.0, it.1))) {
                 // [v5 4.13.2-1].
                 self.disconnect(key, ReasonCode::ServerShuttingDown, now, out);
             }

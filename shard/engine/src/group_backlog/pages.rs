@@ -16,8 +16,8 @@ use crate::limits::{GROUP_BACKLOG_PAGE_BYTES_MAX, GROUP_BACKLOG_PAGE_MAX};
 pub(crate) enum BacklogStep {
     /// Send a signal to a shard of any node, which may be this one.
     Send(Address, Backlog),
-    /// Send this probe to every shard of this node, and with `true` also to the other nodes.
-    Probe(Backlog, bool),
+    /// Send a probe to every shard of this node, and perhaps to the other nodes.
+    Probe { frame: Backlog, is_for_nodes: bool },
     /// Call [`BacklogHandler::take_page`].
     TakePage(PageRequest),
     /// Redispatch a page, refill the window of the connected session that it is taken from, and call
@@ -41,7 +41,10 @@ impl From<PullStep> for BacklogStep {
     fn from(step: PullStep) -> Self {
         match step {
             PullStep::Request(to, frame) => Self::Send(to, frame),
-            PullStep::Probe(group) => Self::Probe(Signal::Probe.request(group), true),
+            PullStep::Probe(group) => Self::Probe {
+                frame: Signal::Probe.request(group),
+                is_for_nodes: true,
+            },
         }
     }
 }
@@ -61,9 +64,10 @@ impl BacklogHandler<'_> {
                 let from = Some(from);
                 Some(BacklogStep::TakePage(PageRequest { group, from }))
             }
-            (true, Signal::Probe) if from.node.is_some() => {
-                Some(BacklogStep::Probe(Signal::Probe.request(group), false))
-            }
+            (true, Signal::Probe) if from.node.is_some() => Some(BacklogStep::Probe {
+                frame: Signal::Probe.request(group),
+                is_for_nodes: false,
+            }),
             (true, Signal::Probe) => {
                 self.check_now(group);
                 None
@@ -80,7 +84,7 @@ impl BacklogHandler<'_> {
             .collect()
     }
 
-    /// Offers the page after one that has been routed.
+    /// Goes on after a page: offers the next one, or checks the group again if no member has asked for it.
     pub(crate) fn offer_next(&mut self, request: PageRequest) -> Option<BacklogStep> {
         if request.from.is_none() {
             self.check_now(request.group);
@@ -88,7 +92,7 @@ impl BacklogHandler<'_> {
         request.answer(Signal::Page)
     }
 
-    /// Takes a page from the next holder that has one. `can_route` is whether the engine has room for it.
+    /// Takes a page from the next holder that has one. `can_route` is whether the engine can route it now.
     pub(crate) fn take_page(
         &mut self,
         request: PageRequest,

@@ -60,7 +60,7 @@ fn a_sweep_returns_the_messages_whose_default_expiry_is_over() {
         ..RetainedSettings::default()
     };
     let (mut store, mut tables) = (store_with(settings), Tables::new(Settings::default()));
-    store.schedule_sweep(0, &mut tables.clients.timers, NOW);
+    store.arm_sweep(&mut tables.clients.timers, NOW);
     assert!(
         put(&mut store, &message("a", "one"), Retaining::Client)
             .0

@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) struct Workload {
     /// The broker's own publishes.
     pub(crate) publishes: usize,
-    /// The copies of broadcasts, and the writes that are not durable.
+    /// The undelivered copies of broadcasts, and the writes that are not durable.
     pub(crate) copies_and_writes: u64,
     /// The messages in all queues.
     pub(crate) queued: u64,
@@ -38,8 +38,11 @@ pub(crate) enum StopStep {
     Nothing,
     /// These sessions have wills.
     PublishWills(Vec<SessionKey>),
-    /// Disconnect these clients. With `true`, spare those for which [`Stopping::awaits`] says so.
-    Disconnect(Vec<ConnectionKey>, bool),
+    /// Disconnect clients. While `can_wait`, offer each to [`Stopping::spare`] first.
+    Disconnect {
+        keys: Vec<ConnectionKey>,
+        can_wait: bool,
+    },
 }
 
 /// When the next step is due.
@@ -82,8 +85,8 @@ impl Stopping {
         StopStep::Nothing
     }
 
-    /// Whether a client is behind, with a queue that would be lost with the process. If so, a later step names it again.
-    pub(crate) fn awaits(
+    /// Keeps a client for a later step, and returns true, if it has a queue that would be lost with the process.
+    pub(crate) fn spare(
         &mut self,
         key: ConnectionKey,
         connection: &Connection,
@@ -94,7 +97,7 @@ impl Stopping {
         is_behind
     }
 
-    /// Whether the current step has disconnected the last client.
+    /// Whether the current step has disconnected the last client. The engine then publishes their events, before it ends the step.
     pub(crate) fn has_drained(&self) -> bool {
         matches!(self.phase, Phase::Draining(_)) && self.behind.is_empty()
     }
@@ -156,13 +159,19 @@ impl Stopping {
         while keys.len() < DRAINED_PER_TURN_MAX {
             let Some(key) = connections.key_from(index) else {
                 self.next = Some(Phase::Draining(self.drain_deadline(now)));
-                return StopStep::Disconnect(keys, true);
+                return StopStep::Disconnect {
+                    keys,
+                    can_wait: true,
+                };
             };
             index = key.index() + 1;
             keys.push(key);
         }
         (self.next, self.wants_turn) = (Some(Phase::Disconnecting(index)), true);
-        StopStep::Disconnect(keys, true)
+        StopStep::Disconnect {
+            keys,
+            can_wait: true,
+        }
     }
 
     /// The next clients that were behind, which are spared until their time is over.
@@ -170,6 +179,7 @@ impl Stopping {
         let can_wait = now < deadline && self.time_without_progress(now) < self.stall_timeout;
         (self.next, self.wants_turn) = ((!can_wait).then_some(Phase::Draining(now)), !can_wait);
         let count = self.behind.len().min(DRAINED_PER_TURN_MAX);
-        StopStep::Disconnect(self.behind.drain(..count).collect(), can_wait)
+        let keys = self.behind.drain(..count).collect();
+        StopStep::Disconnect { keys, can_wait }
     }
 }

@@ -22,13 +22,13 @@ fn advance(
     let mut disconnected = Vec::new();
     stopping.observe(load, now);
     loop {
-        if let StopStep::Disconnect(keys, can_wait) =
+        if let StopStep::Disconnect { keys, can_wait } =
             stopping.step(load, sessions, connections, now)
         {
             disconnected.extend(keys.into_iter().filter(|key| {
                 let connection = connections.get(*key).unwrap();
                 let session = sessions.get(connection.session.unwrap()).unwrap();
-                !(can_wait && stopping.awaits(*key, connection, session))
+                !(can_wait && stopping.spare(*key, connection, session))
             }));
         }
         let after = stopping.end_step(load, now);
@@ -103,7 +103,11 @@ fn a_client_that_is_behind_is_spared_until_the_deadline() {
         .unwrap()
         .congested = true;
     let mut stopping = begun(&tables, Stopping::new());
-    assert!(advance(&mut stopping, &tables, &IDLE, NOW).0.is_empty());
+    // The queues shrink, so the shutdown has not stalled by the deadline.
+    for (queued, now) in [(2, NOW), (1, NOW + STALL_TIMEOUT_MIN / 2)] {
+        let load = Workload { queued, ..IDLE };
+        assert!(advance(&mut stopping, &tables, &load, now).0.is_empty());
+    }
     let late = NOW + STALL_TIMEOUT_MIN;
     assert_eq!(
         advance(&mut stopping, &tables, &IDLE, late),

@@ -278,7 +278,7 @@ impl StreamHandler<'_> {
 
     /// Drops a stream that has never had a message in favour of an imported one with another ID, so that the positions of
     /// imported readers stay valid. `None` if the stream stays.
-    pub(crate) fn give_way(&mut self, index: SessionIndex, id: u64) -> Option<()> {
+    pub(crate) fn drop_if_unused(&mut self, index: SessionIndex, id: u64) -> Option<()> {
         let log = &self.streams.leaders.at(index)?.log;
         let session = (log.head.next == 0 && log.head.id != id).then_some(log.number)?;
         self.store.push(Operation::DropSession { session });

@@ -229,7 +229,9 @@ impl StreamHandler<'_> {
                 self.router.index_mut().set_routed(group, true);
             }
         }
-        self.actions.push(StreamAction::Authorize(added));
+        if !added.is_empty() {
+            self.actions.push(StreamAction::Authorize(added));
+        }
     }
 
     /// Tells the leader of the next reader that has stopped. Returns false if there is none.
@@ -254,7 +256,8 @@ impl StreamHandler<'_> {
         if let Some(request) = reader.request(room, self.now) {
             self.send_request(id, &reader, request);
         }
-        let is_paused = self.store.journal().is_paused() && self.partitions.is_none();
+        let is_replicated = self.partitions.is_some();
+        let is_paused = self.store.journal().is_paused() && !is_replicated;
         let (session, is_resolved) = (reader.session, reader.is_resolved() && !is_paused);
         let suback = reader
             .suback

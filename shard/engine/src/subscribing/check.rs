@@ -15,7 +15,7 @@ use crate::settings::MqttSettings;
 pub(crate) struct FilterCheck<'a> {
     /// The settings in force for the client.
     pub(crate) client: &'a MqttSettings,
-    /// Those outside any zone, which have the limits on topics.
+    /// The broker's own settings. No zone overrides their limits on topics.
     pub(crate) global: &'a MqttSettings,
     pub(crate) catalog: &'a Catalog,
     pub(crate) now: UnixMillis,

@@ -42,7 +42,7 @@ pub(crate) enum Registration {
 }
 
 impl SubscriptionHandler<'_> {
-    /// Adds an accepted item, and starts its delivery. Also returns its session, and an exclusive claim that must be released.
+    /// Adds an accepted item to the index and the journal. Also returns its session, and an exclusive claim that must be released.
     pub(crate) fn register(
         &mut self,
         key: SubscribeKey,
@@ -102,7 +102,7 @@ impl SubscriptionHandler<'_> {
             let claim = self.change_kind(session, target, &former, &subscription);
             return Some((session, Registration::Replaced(id), claim));
         }
-        let interested = self.add(
+        let interested = self.complete(
             session,
             id,
             target,
@@ -113,7 +113,7 @@ impl SubscriptionHandler<'_> {
     }
 
     /// Completes a new or restored subscription that the index has. Returns its interest, unless it reads a stream or queue.
-    pub(crate) fn add(
+    pub(crate) fn complete(
         &mut self,
         key: SessionKey,
         id: SubscriptionId,

@@ -50,7 +50,10 @@ fn a_reply_waits_for_the_owners_and_then_for_each_barrier() {
     subscribing.expect(key, 1);
     assert!(subscribing.confirm(key, true).is_none());
     for expected in [true, false] {
-        let Some(Confirmed::Barrier(filters, is_replicated)) = subscribing.confirm(key, true)
+        let Some(Confirmed::Barrier {
+            filters,
+            is_replicated,
+        }) = subscribing.confirm(key, true)
         else {
             panic!("a barrier begins");
         };
@@ -68,6 +71,28 @@ fn a_reply_waits_for_the_owners_and_then_for_each_barrier() {
         [ReasonCode::GrantedQos1, ReasonCode::TopicFilterInvalid]
     );
     assert!(!subscribing.is_pending(key));
+}
+
+#[test]
+fn no_barrier_is_awaited_without_a_cluster_or_a_reply() {
+    for (reply, is_in_cluster) in [(Reply::Connack, false), (Reply::None, true)] {
+        let (mut tables, mut subscribing) = (Tables::new(Settings::default()), Subscribing::new());
+        let request = SubscribeRequest {
+            reply,
+            ..request(&mut tables, &[])
+        };
+        let key = subscribing.begin(
+            request,
+            Barriers {
+                replicated: true,
+                routing: true,
+            },
+        );
+        assert!(matches!(
+            subscribing.confirm(key, is_in_cluster),
+            Some(Confirmed::Complete(_))
+        ));
+    }
 }
 
 #[test]

@@ -9,8 +9,7 @@ use crate::clients::Clients;
 use crate::clients::tap::Dropped;
 use crate::interface::{Cause, Output, Outputs};
 use crate::key::ConnectionKey;
-use crate::metrics::Discard;
-use crate::metrics::Traffic;
+use crate::metrics::{Discard, Traffic};
 use crate::routing::{DeliveryOptions, Encoded, Envelope};
 
 impl Clients {

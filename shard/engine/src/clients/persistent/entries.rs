@@ -10,8 +10,7 @@ use store_model::{
 use wire_message::{Message, TopicRef};
 use wire_mqtt::PacketId;
 
-use crate::clients::Clients;
-use crate::clients::Sessions;
+use crate::clients::{Clients, Sessions};
 use crate::key::SessionKey;
 use crate::persistence::part_bytes;
 use crate::routing::{DeliveryOptions, Envelope};

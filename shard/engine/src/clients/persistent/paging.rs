@@ -8,12 +8,10 @@ use shard_topics::{Index, SubscriptionId};
 use store_model::{EntryKey, Read, StoredEntry};
 use wire_message::Qos;
 
-use crate::clients::Sessions;
-use crate::clients::{Clients, order};
+use crate::clients::{Clients, Sessions, order};
 use crate::key::SessionKey;
 use crate::limits::{PAGE_LOW, PAGE_LOW_BYTES};
-use crate::persistence::Persistence;
-use crate::persistence::{ENTRY_BYTES, ReadKind, StoredState, part_bytes};
+use crate::persistence::{ENTRY_BYTES, Persistence, ReadKind, StoredState, part_bytes};
 
 impl Clients {
     /// Evicts an offline stored session's messages from memory. They remain on disk.

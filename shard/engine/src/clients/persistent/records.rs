@@ -8,11 +8,9 @@ use store_model::{
 };
 use wire_message::{ClientId, Instant, Qos};
 
-use crate::clients::Clients;
-use crate::clients::Sessions;
+use crate::clients::{Clients, Sessions};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::persistence::Persistence;
-use crate::persistence::Watermarks;
+use crate::persistence::{Persistence, Watermarks};
 
 impl Clients {
     /// Writes the record of a stored session.

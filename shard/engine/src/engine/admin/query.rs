@@ -30,13 +30,11 @@ use crate::interface::{
     AdminQuery, AdminReply, ControlRequestId, DelayedId, GapReport, KnownGroups, ListPage, Outputs,
     PageRequest,
 };
-use crate::limits::KNOWN_GROUPS_MAX;
-use crate::limits::{ADMIN_ROWS_MAX, ADMIN_WORK_MAX};
+use crate::limits::{ADMIN_ROWS_MAX, ADMIN_WORK_MAX, KNOWN_GROUPS_MAX};
 use crate::metrics::Discard;
 use crate::persistence::Reader;
 use crate::retained::RetainedStore;
-use crate::routing::Router;
-use crate::routing::is_placeholder;
+use crate::routing::{Router, is_placeholder};
 use crate::settings::ShardInfo;
 
 /// A page of a list that is being collected.

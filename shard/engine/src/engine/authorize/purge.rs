@@ -83,9 +83,7 @@ impl Clients {
         }
         returned
     }
-}
 
-impl Clients {
     /// Whether an ACL or a mount point restricts the client's topics.
     pub(crate) fn has_topic_restrictions(&self, key: SessionKey) -> bool {
         let session = self.sessions.get(key);

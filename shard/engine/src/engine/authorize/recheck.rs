@@ -18,8 +18,7 @@ use crate::access::{Access, AclRequest, Permission, Principal};
 use crate::clients::{Clients, Connection, Placeholders, TimerId};
 use crate::interface::{ControlOutput, DeniedAction, DenyReason, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::routing::Router;
-use crate::routing::text_as_indexed;
+use crate::routing::{Router, text_as_indexed};
 use crate::settings::ShardInfo;
 
 /// The re-authorization of sessions after the access policy has changed.

@@ -81,8 +81,7 @@ use self::wills::{LateCopies, ReplicatedWills, WillCopies, WillId};
 use super::Cluster;
 use crate::clients::TimerId;
 use crate::engine::Engine;
-use crate::interface::Outputs;
-use crate::interface::StreamRpc;
+use crate::interface::{Outputs, StreamRpc};
 use crate::key::ConnectionKey;
 use crate::persistence::{CONFIRMED, Watermarks};
 

@@ -138,6 +138,7 @@ impl Engine {
     /// Dispatches an RPC to its handler.
     pub(super) fn handle_rpc(&mut self, from: Address, rpc: Rpc, now: Instant, out: &mut Outputs) {
         match rpc {
+            // A shard that stops neither offers nor takes pages.
             Rpc::Backlog(_) if self.stopping.has_begun() => {}
             Rpc::Backlog(frame) => {
                 let step = self.backlog_handler().handle_signal(from, frame);

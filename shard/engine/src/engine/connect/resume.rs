@@ -11,8 +11,7 @@ use crate::access::{AclAction, AclRequest, Granted, Permission, UserKey};
 use crate::clients::{Clients, Placeholders, ResumeCheck, Wait};
 use crate::interface::{AclTrigger, ControlOutput, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
-use crate::routing::Router;
-use crate::routing::text_as_indexed;
+use crate::routing::{Router, text_as_indexed};
 
 /// The subscriptions of a resumed session that are denied, and those deferred to the control plane.
 #[derive(Debug, Default)]

@@ -5,8 +5,7 @@ use wire_mqtt::RawPublish;
 
 use super::deliver::FanOut;
 use super::run::{RunLimits, may_continue, measure_run};
-use crate::clients::Clients;
-use crate::clients::is_within_limits;
+use crate::clients::{Clients, is_within_limits};
 use crate::engine::Engine;
 use crate::engine::publish::DeliveryMode;
 use crate::interface::{Outputs, PublishBatchRef, SampledDrop};

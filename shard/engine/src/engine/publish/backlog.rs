@@ -27,7 +27,7 @@ impl Engine {
         }
     }
 
-    /// Handles the route that such a lookup has found.
+    /// Handles the route that [`Self::find_members`] has queried.
     pub(super) fn members_found(&mut self, group: u64, leaving: u32, route: &PinnedRoute) {
         let mut members = Members {
             is_complete: self.cluster.lists_all_groups(route, self.clients.now),
@@ -83,7 +83,10 @@ impl Engine {
         for step in steps {
             match step {
                 BacklogStep::Send(to, frame) => self.send_rpc(to, Rpc::Backlog(frame), now, out),
-                BacklogStep::Probe(frame, is_for_nodes) => {
+                BacklogStep::Probe {
+                    frame,
+                    is_for_nodes,
+                } => {
                     let nodes = self.cluster.reached_nodes().iter().filter(|_| is_for_nodes);
                     let shards = (0..=u8::MAX).take(self.info.shards);
                     let all = nodes

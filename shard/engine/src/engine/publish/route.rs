@@ -14,8 +14,7 @@ use crate::interface::{
     BatchOrigin, GroupPick, Output, Outputs, Picks, Publish, RingMessage, RingReply,
 };
 use crate::persistence::Watermarks;
-use crate::routing::is_placeholder;
-use crate::routing::{Envelope, PinnedRoute};
+use crate::routing::{Envelope, PinnedRoute, is_placeholder};
 
 /// Which subscriptions a publish is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

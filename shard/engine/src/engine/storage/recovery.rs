@@ -14,8 +14,7 @@ use crate::engine::cluster::RetainedEvent;
 use crate::interface::{Interested, Outputs, Retaining, RingMessage};
 use crate::key::SessionKey;
 use crate::metrics::Discard;
-use crate::routing::Request;
-use crate::routing::counts_as_wildcard;
+use crate::routing::{Request, counts_as_wildcard};
 
 /// A restored subscription, to pass to [`Engine::restore_for`] on the filter's owner.
 #[derive(Clone, Debug)]
@@ -203,7 +202,7 @@ impl Engine {
         let position = stored.subscription.position.unwrap_or_default();
         let Some(interested) =
             self.subscription_handler()
-                .add(key, subscribed.id, target, false, position)
+                .complete(key, subscribed.id, target, false, position)
         else {
             return;
         };

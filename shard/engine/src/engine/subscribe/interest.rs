@@ -60,8 +60,7 @@ impl InterestHandler<'_> {
     }
 
     /// Announces a subscription to its owners and returns the number of replies to expect.
-    /// Each
-    /// reply completes `request`.
+    /// Each reply completes `request`.
     pub(crate) fn announce(
         &mut self,
         interested: &Interested,

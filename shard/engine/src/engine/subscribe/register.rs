@@ -33,7 +33,7 @@ impl Engine {
         let slice = self.subscribing.next_slice(key, &self.clients.connections);
         let (positions, has_more) = slice.unwrap_or_default();
         for position in positions {
-            let Some((session, filter)) = self.subscribing.claim(key, position) else {
+            let Some((session, filter)) = self.subscribing.claim_of(key, position) else {
                 self.register_subscription(key, position, out);
                 continue;
             };
@@ -143,7 +143,10 @@ impl Engine {
     ) {
         match self.subscribing.confirm(key, self.cluster.is_joined()) {
             None => {}
-            Some(Confirmed::Barrier(filters, is_replicated)) => {
+            Some(Confirmed::Barrier {
+                filters,
+                is_replicated,
+            }) => {
                 for owner in self.interest_handler().owners_of_all(&filters) {
                     self.subscribing.expect(key, 1);
                     let id = self.rings.register(Request::Interest(key));

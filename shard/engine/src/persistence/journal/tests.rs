@@ -8,8 +8,7 @@ use wire_message::{Expiry, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 use wire_mqtt::PacketId;
 
 use super::*;
-use crate::limits::OPEN_BATCH_OPERATIONS_MAX;
-use crate::limits::QUICK_BATCHES_MIN;
+use crate::limits::{OPEN_BATCH_OPERATIONS_MAX, QUICK_BATCHES_MIN};
 use crate::settings::CommitSettings;
 
 const START: Instant = Instant::from_secs(10);

@@ -66,6 +66,7 @@ impl Engine {
         }
         if !publishers.is_empty() {
             self.close_publishers(publishers, now, out);
+            self.clients.now = now;
             self.settle(now, out);
         }
         if let Some(slots) = link.poll_room() {

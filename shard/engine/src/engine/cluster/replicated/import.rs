@@ -240,7 +240,7 @@ impl Engine {
         let name = stream_name(imported.session.client.as_str());
         if let Some(index) = name.and_then(|it| self.streams.find(it)) {
             let id = imported.session.stream.as_ref()?.id;
-            self.with_streams(out, |it| it.give_way(index, id))?;
+            self.with_streams(out, |it| it.drop_if_unused(index, id))?;
         }
         self.revoke_claim(&imported.session.client, out);
         let journal = self.clients.store.journal_mut();
