@@ -12,6 +12,7 @@ mod pattern_guard;
 mod record;
 pub(crate) mod rule;
 mod rule_set;
+mod shadowing;
 mod syntax;
 mod trie;
 
@@ -31,4 +32,5 @@ pub(crate) use self::record::{
 };
 pub use self::rule::{AclRule, Actions, Condition, Effect, RuleOrigin};
 pub use self::rule_set::RuleSet;
+pub use self::shadowing::{Shadowed, shadowed_rules};
 pub use self::syntax::{RuleError, parse_rules, rules_of_file};

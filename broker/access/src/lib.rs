@@ -20,8 +20,9 @@ mod policy;
 pub use acl::{
     AclRule, Actions, BanFilter, BanIndex, BannedBy, Bans, ClientRules, Condition, DynamicAcl,
     DynamicRule, Effect, Level, ListChange, Names, NamesError, ParsedRules, Pattern, PatternError,
-    Placeholder, RuleError, RuleList, RuleOrigin, RuleScope, RuleSet, Translation, parse_rules,
-    rules_of_emqx, rules_of_file, rules_of_mosquitto, with_pattern_guard,
+    Placeholder, RuleError, RuleList, RuleOrigin, RuleScope, RuleSet, Shadowed, Translation,
+    parse_rules, rules_of_emqx, rules_of_file, rules_of_mosquitto, shadowed_rules,
+    with_pattern_guard,
 };
 pub use authn::{
     Attempt, AttributeRules, Authenticator, BackoffSettings, Chain, Check, Checks, ClaimAttribute,

@@ -238,13 +238,18 @@ impl Policy {
 
     /// The source text of each static rule.
     pub(crate) fn lines(&self) -> impl Iterator<Item = &str> {
+        let rules = self.rule_lists().flatten();
+        let origins = rules.filter_map(|rule| rule.origin.as_ref());
+        origins.map(|origin| &*origin.text)
+    }
+
+    /// The static rules. Consecutive files are one list.
+    pub fn rule_lists(&self) -> impl Iterator<Item = &[AclRule]> {
         let sources = self.settings.sources.iter();
-        let rules = sources.filter_map(|source| match source {
+        sources.filter_map(|source| match source {
             Source::Rules(rules) => Some(rules.rules()),
             Source::Backend(_) | Source::Dynamic => None,
-        });
-        let origins = rules.flatten().filter_map(|rule| rule.origin.as_ref());
-        origins.map(|origin| &*origin.text)
+        })
     }
 
     /// The configured bans.

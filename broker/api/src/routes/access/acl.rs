@@ -4,6 +4,7 @@
 
 mod file;
 mod record;
+pub(crate) mod shadowed;
 pub(crate) mod transfer;
 
 use std::io;
