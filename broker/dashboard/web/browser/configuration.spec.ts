@@ -31,10 +31,10 @@ test("changes show in their section, in the export and in the history, without s
 
   await page.goto(`${broker.url}/history`);
   await expect(page.getByRole("cell", { name: "mqtt.max_topic_levels" })).toContainText([
-    "128 → 11",
-    "9 → 128",
+    "Inherited, now 128 → 11",
+    "9 → Inherited, now 128",
     "7 → 9",
-    "128 → 7",
+    "Inherited, now 128 → 7",
   ]);
   await expect(page.getByText('rules.r.sql: SELECT * FROM "a" → SELECT * FROM "b"')).toBeVisible();
   await expect(page.getByText("secret: Not set → ******")).toBeVisible();

@@ -149,7 +149,7 @@ def test_a_node_can_have_a_value_of_its_own(nodes):
     former = value(nodes[2])
     assert change(nodes[0], "error", "?node=n2")[0] == 200
     (own,) = ok(nodes[0], "GET", "/config/history?node=n2")[0]["changes"]
-    assert (own["before"], own["after"]) == (former, "error")
+    assert (own["before"], own["before_inherits"], own["after"]) == (None, former, "error")
     failed = change(nodes[0], "warning")[1]["failed_nodes"]
     assert failed == [{"node": "n2", "reason": "it keeps a value of its own for `log.level`"}]
     assert [value(node) for node in nodes] == ["warning", "warning", "error"]

@@ -31,6 +31,24 @@ function Value({ value }: { value: unknown }) {
   );
 }
 
+/** The broker knows only the present value of the file or the default, so that is never shown as a former one. */
+function Change({ change }: { change: Schemas["ChangedValue"] }) {
+  const { before_inherits, after_inherits } = change;
+  const whole = { key: change.key, before: change.before ?? before_inherits, after: change.after ?? after_inherits };
+  const parts = differences(whole);
+  const side = (value: unknown, inherits: unknown) => (
+    <>
+      {inherits !== undefined && <span className="muted">{t("Inherited, now")} </span>}
+      <Value value={value} />
+    </>
+  );
+  return (parts.length > 0 ? parts : [whole]).map(({ key, before, after }) => (
+    <div key={key}>
+      <b className="mono">{key}</b>: {side(before, before_inherits)} → {side(after, after_inherits)}
+    </div>
+  ));
+}
+
 /** A key has no values if it is an account, or if only a secret has changed. */
 export function Changes({
   revision: { keys, changes = [] },
@@ -41,10 +59,8 @@ export function Changes({
     changes.some(({ key }) => `${key}.`.startsWith(`${name}.`) || key.startsWith(`${name}[`));
   return (
     <>
-      {changes.flatMap(differences).map(({ key, before, after }) => (
-        <div key={key}>
-          <b className="mono">{key}</b>: <Value value={before} /> → <Value value={after} />
-        </div>
+      {changes.map((change) => (
+        <Change key={change.key} change={change} />
       ))}
       <b className="mono">{keys.filter((key) => !hasValues(key)).join(", ")}</b>
     </>

@@ -1,7 +1,7 @@
 //! The values that each revision of the configuration replaced.
 //!
-//! A revision stores only its own keys. The value of a key can also come from a change of a key above or below it, from the file
-//! or from a default.
+//! A revision stores only its own keys. The value of a key can also come from a change of a key above or below it. Otherwise it is
+//! inherited from the file or a default. Their past is not stored, so their present value is never reported as a former one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,13 +16,18 @@ const KEYS_WITH_VALUES_MAX: usize = 50;
 /// Run-time changes as HOCON, by key.
 type Texts<'a> = BTreeMap<&'a str, &'a str>;
 
-/// A value before and after a change. Without a run-time change, it is the default or that of the node's present file.
-/// `null` means that it is not set
+/// A value before and after a change. `null` means that it is not set at run time
 #[derive(Serialize, ToSchema)]
 pub(super) struct ChangedValue {
     key: String,
     before: Option<Value>,
     after: Option<Value>,
+    /// What a `null` in `before` would inherit now from the file, a default or the cluster. It may have been another value then
+    #[serde(skip_serializing_if = "Option::is_none")]
+    before_inherits: Option<Value>,
+    /// The same for `after`
+    #[serde(skip_serializing_if = "Option::is_none")]
+    after_inherits: Option<Value>,
 }
 
 /// Undoes the revisions, the newest first.
@@ -65,11 +70,18 @@ impl<'a> Replay<'a> {
         }
         let changed = paths.into_iter().filter_map(|path| {
             let [before, after] = sides.each_ref().map(|side| {
-                let base = self.base.get(path).copied().filter(|_| !side.hides(path));
-                side.values.get(path).or(base).map(show)
+                let own = side.values.get(path);
+                let base = self.base.get(path).copied();
+                let inherited = base.filter(|_| own.is_none() && !side.hides(path));
+                (own.map(show), inherited.map(show))
             });
-            let key = path.to_owned();
-            (before != after).then_some(ChangedValue { key, before, after })
+            (before != after).then(|| ChangedValue {
+                key: path.to_owned(),
+                before: before.0,
+                after: after.0,
+                before_inherits: before.1,
+                after_inherits: after.1,
+            })
         });
         changed.collect()
     }
@@ -119,31 +131,38 @@ fn is_within(path: &str, key: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     const KEY: &str = "mqtt.max_inflight";
 
-    /// The values before and after a revision that leads to `now`, where the file has set [`KEY`] to 9.
+    /// The changed values of a revision that leads to `now`, where the present file sets [`KEY`] to 9.
     fn undone(now: &[(&str, &str)], revision: (&str, [Option<&str>; 2])) -> Value {
         let base = Effective::set_by([(KEY, "9")].into_iter());
         let mut replay = Replay::new(now.iter().copied().collect(), &base);
-        let changes = replay.undo(&[revision], &|it: &Effective| it.text.as_str().into());
-        let pairs = changes
-            .iter()
-            .map(|it| serde_json::json!([it.before, it.after]));
-        pairs.collect()
+        json!(replay.undo(&[revision], &|it: &Effective| it.text.as_str().into()))
     }
 
     #[test]
-    fn a_change_replaces_the_value_that_was_in_force() {
-        let pair = |before: &str, after: &str| serde_json::json!([[before, after]]);
+    fn a_change_replaces_the_value_of_an_earlier_change_above_it() {
+        let pair = |before, after| json!([{"key": KEY, "before": before, "after": after}]);
         let (own, parent) = ((KEY, "5"), ("mqtt", "{max_inflight = 7}"));
         let (set, reset) = ((KEY, [None, Some("5")]), (KEY, [Some("5"), None]));
-        assert_eq!(undone(&[own], set), pair("9", "5"));
-        assert_eq!(undone(&[], reset), pair("5", "9"));
         assert_eq!(undone(&[own, parent], set), pair("7", "5"));
         assert_eq!(undone(&[parent], reset), pair("5", "7"));
         let hidden = undone(&[own, parent], ("mqtt", [None, Some(parent.1)]));
-        assert_eq!(hidden, serde_json::json!([]));
+        assert_eq!(hidden, json!([]));
+    }
+
+    #[test]
+    fn the_value_of_the_present_file_is_not_reported_as_a_former_one() {
+        // With 9, the file has been edited to agree with the change.
+        for value in ["5", "9"] {
+            let set = json!([{"key": KEY, "before": null, "after": value, "before_inherits": "9"}]);
+            assert_eq!(undone(&[(KEY, value)], (KEY, [None, Some(value)])), set);
+        }
+        let reset = json!([{"key": KEY, "before": "5", "after": null, "after_inherits": "9"}]);
+        assert_eq!(undone(&[], (KEY, [Some("5"), None])), reset);
     }
 }
