@@ -294,3 +294,27 @@ test("a save erases no other change, and a rollback that ends the ACL asks again
   await answer(page, "Open the broker", "every client may use every topic");
   await expect.poll(async () => (await broker.api("GET", "/authorization/sources")).sources).toEqual([]);
 });
+
+test("a rule that an earlier one overrides is pointed out, in a file and in the database", async ({ page, broker }) => {
+  const rules = ["allow", "deny"].map((permission) => ({ permission, action: "publish", topic: "a/#" }));
+  await broker.api("POST", "/authorization/sources/built_in_database/rules/all?staged=true", { rules });
+  await broker.api("POST", "/authorization/sources", { type: "file", rules: "allow all\ndeny all publish b" });
+  await open(page, broker, "/authorization");
+  await expect(page.getByText(/rules:2 b Never matches: .*rules:1/)).toBeVisible();
+  await page.goto(`${broker.url}/acl?tab=all`);
+  await expect(page.getByRole("row", { name: "Deny" })).toContainText("Never matches");
+});
+
+test("a form on a page reports a conflict, even after the page has read the other change", async ({ page, broker }) => {
+  const settings = "/authorization/settings";
+  await open(page, broker, "/authorization");
+  await fill(page, { "Cache size": "7" });
+  await broker.api("PUT", "/configs", { "authorization.cache.max_size": 5 });
+  // It makes the page read everything again, as the return to its tab does.
+  await Promise.all([page.waitForResponse(`**${settings}`), button(page, "Clear cache").click()]);
+  await button(page, "Save").click();
+  await expect(page.getByText(/cache.max_size: \d+ → 5/)).toBeVisible();
+  await expect(field(page, "Cache size")).toHaveValue("7");
+  await button(page, "Save").click();
+  await expect.poll(async () => (await broker.api("GET", settings)).cache.max_size).toBe(7);
+});

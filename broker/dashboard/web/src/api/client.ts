@@ -4,7 +4,7 @@ import { BASE_PATH } from "../base";
 import { describeError } from "../locale/errors";
 import { loadBrokerTexts, t } from "../locale/translate";
 import { readJson, writeJson } from "../ui/json";
-import { describeChange } from "./differences";
+import { describeChange, editable } from "./differences";
 import { noteFailedNodes } from "./failedNodes";
 import type { components, paths } from "./schema";
 import { expired, expireSession, session } from "./session";
@@ -50,11 +50,14 @@ const segment = (name: unknown) => String(name).replace(/^\uFFFF*\.\.?$/, "\uFFF
 
 export const isNotFound = (error: unknown): error is ApiError => error instanceof ApiError && error.status === 404;
 
-/** The `ETag` of each document that `send` has read or written, and where it can be read again. */
-const tags = new WeakMap<object, { tag: string; path?: string }>();
+/** The `ETag` of each document that `send` has read or written, and how to read it again. */
+const tags = new WeakMap<object, { tag: string; reread?: () => Promise<object> }>();
 
 /** The document behind each result of `ifMatch`. */
 const bases = new WeakMap<object, object>();
+
+/** The value that the last conflict has shown in each open editor of `readUnchanged`. */
+const acknowledged = new WeakMap<object, unknown>();
 
 const isDocument = (value: unknown): value is object => typeof value === "object" && value !== null;
 
@@ -77,20 +80,24 @@ export function ifMatch(basis?: object): Record<string, string> {
 const staleText = () => t("Someone else has changed this since you opened it. Nothing was saved. Open it again.");
 export const staleError = (change = "") => new ApiError(412, [staleText(), change].filter(Boolean).join(" "));
 
+const conflictError = (change: string) =>
+  new ApiError(
+    412,
+    change
+      ? t(
+          "Someone else has changed this since you opened it: {change}. Nothing was saved. Save again to replace their change.",
+          { change },
+        )
+      : t("Someone else has saved this since you opened it. Nothing was saved. Save again to replace their version."),
+  );
+
 /** Says what someone else has changed in `basis`. Once the user has seen that, saving again replaces it. */
 async function conflict(basis?: object) {
-  const path = basis && tags.get(basis)?.path;
-  const current = path && (await find<object>(path).catch(() => undefined));
-  const change = current && describeChange(basis, current);
-  if (!change) return staleError();
+  const reread = basis && tags.get(basis)?.reread;
+  const current = await reread?.().catch(() => undefined);
+  if (!current) return staleError();
   inheritTag(basis, current);
-  return new ApiError(
-    412,
-    t(
-      "Someone else has changed this since you opened it: {change}. Nothing was saved. Save again to replace their change.",
-      { change },
-    ),
-  );
+  return conflictError(describeChange(editable(basis), editable(current)));
 }
 
 /** The header of a change that the user knows to end authentication or the ACL. */
@@ -184,7 +191,8 @@ export async function send<T = unknown>(
   const text = await response.text();
   const document = (text ? readJson(text) : null) as T;
   const tag = response.headers.get("ETag");
-  if (tag && isDocument(document)) tags.set(document, { tag, path: method === "POST" ? undefined : path });
+  const reread = method === "POST" ? undefined : () => send<object>("GET", path);
+  if (tag && isDocument(document)) tags.set(document, { tag, reread });
   return document;
 }
 
@@ -194,12 +202,32 @@ export async function readForUpdate<T extends object = Json>(path: string) {
   return { current, save: (body: unknown, to = path) => send("PUT", to, body, ifMatch(current)) };
 }
 
-/** Reads a resource that a list has shown, for its tag. Throws if the `part` that will be replaced has changed since. */
-export async function readUnchanged<T extends object>(path: string, shown: unknown, part: (current: T) => unknown) {
+/** Reads settings that the resource at `path` does not show, although its tag covers them. */
+export async function readTaggedBy<T extends object>(path: string, read: () => Promise<T>): Promise<T> {
+  const tag = tags.get(await send<object>("GET", path))?.tag;
+  const settings = await read();
+  if (tag) tags.set(settings, { tag, reread: () => readTaggedBy(path, read) });
+  return settings;
+}
+
+/**
+ * Reads a resource that a page has shown, for its tag. Throws if the `part` that will be replaced has changed since.
+ * `draft` is an object that lives as long as an editor's input: once the user has seen the change, saving again replaces it.
+ */
+export async function readUnchanged<T extends object>(
+  path: string,
+  shown: unknown,
+  part: (current: T) => unknown,
+  draft?: object,
+) {
   const current = await find<T>(path);
   if (!current) throw staleError();
-  if (JSON.stringify(part(current)) !== JSON.stringify(shown)) throw staleError(describeChange(shown, part(current)));
-  return current;
+  const seen = draft && acknowledged.has(draft) ? acknowledged.get(draft) : shown;
+  const now = part(current);
+  if (JSON.stringify(now) === JSON.stringify(seen)) return current;
+  if (!draft) throw staleError(describeChange(seen, now));
+  acknowledged.set(draft, now);
+  throw conflictError(describeChange(seen, now));
 }
 
 /** Reads what may not exist. */

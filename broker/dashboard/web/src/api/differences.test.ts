@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { describeChange } from "./differences";
+import { describeChange, editable } from "./differences";
 
 test("a conflict names the edited fields of a list's items, and no live ones", () => {
   const before = [
@@ -10,6 +10,14 @@ test("a conflict names the edited fields of a list's items, and no live ones", (
     { id: "b", enable: false },
     { id: "a", sql: "x", status: "disconnected" },
   ];
-  expect(describeChange(before, after)).toBe("b.enable: true → false");
+  expect(describeChange(editable(before), editable(after))).toBe("b.enable: true → false");
   expect(describeChange(1, 2)).toBe("1 → 2");
+});
+
+test("a setting is shown even if a live field has its name", () => {
+  const [before, after] = [1, 2].map((n) => editable({ status: n, stats: { bytes: n }, headers: { status: n } }));
+  expect(describeChange(before, after)).toBe("headers.status: 1 → 2");
+  expect(describeChange({ metrics: { enable: false } }, { metrics: { enable: true } })).toBe(
+    "metrics.enable: false → true",
+  );
 });

@@ -1,4 +1,4 @@
-import { isObject } from "../forms/fields";
+import { isObject, withValue } from "../forms/fields";
 import { t } from "../locale/translate";
 import { plain } from "../ui/format";
 
@@ -17,9 +17,18 @@ export function differences({ key, before, after }: Difference): Difference[] {
   );
 }
 
-/** The fields that change without an edit. */
-const LIVE_FIELD =
-  /(^|\.)(last_modified_at|versions|warnings|(node_)?status(_reason)?|last_failure|usage|metrics)(\.|$)/;
+/** The fields that change without an edit, or with every edit. */
+const LIVE_FIELDS = [
+  ["status", "status_reason", "node_status", "running_status", "last_failure", "error", "warnings", "hooks"],
+  ["metrics", "node_metrics", "stats", "usage", "effective_limits", "sent", "queued", "dropped", "last_success_at"],
+  ["last_modified_at", "metadata.flow.versions"],
+].flat();
+
+/** A resource, or each of a list, without those fields. A setting of the same name further down stays. */
+export function editable(resource: unknown): unknown {
+  if (Array.isArray(resource)) return resource.map(editable);
+  return isObject(resource) ? LIVE_FIELDS.reduce((rest, name) => withValue(rest, name, undefined), resource) : resource;
+}
 
 const SHOWN_MAX = 5;
 const VALUE_LENGTH_MAX = 200;
@@ -38,8 +47,8 @@ function shown(value: unknown) {
 
 /** What someone else has changed in a document, such as `qos: 0 → 1`. */
 export function describeChange(before: unknown, after: unknown): string {
-  const all = differences({ key: "", before: keyed(before), after: keyed(after) })
-    .filter(({ key }) => !LIVE_FIELD.test(key))
-    .map((it) => `${it.key && `${it.key.slice(1)}: `}${shown(it.before)} → ${shown(it.after)}`);
+  const all = differences({ key: "", before: keyed(before), after: keyed(after) }).map(
+    (it) => `${it.key && `${it.key.slice(1)}: `}${shown(it.before)} → ${shown(it.after)}`,
+  );
   return [...all.slice(0, SHOWN_MAX), ...(all.length > SHOWN_MAX ? ["…"] : [])].join("; ");
 }

@@ -13,7 +13,8 @@ import { blamedField, FieldError, toInput, toRequest, type Field } from "./field
 interface Props<T> {
   fields: Field[] | ((inputs: Json) => Field[]);
   initial?: object;
-  submit: (request: T) => unknown;
+  /** `basis` is `initial` as it was when the user began to edit. */
+  submit: (request: T, basis: Json) => unknown;
   verb?: string;
   /** Adds a button that tries the input without saving it. */
   test?: (request: T) => unknown;
@@ -39,23 +40,26 @@ export function Form<T = Json>({
   const [inputs, setInputs] = useState<Json>({});
   const [busy, setBusy] = useState(false);
   const [outcome, setOutcome] = useState<{ message: string; field?: string; good?: boolean }>();
-  const document = initial as Json;
+  // A page reads its data again, as when its tab gets the focus. Input on a newer basis would hide a conflict.
+  const [began, setBegan] = useState<Json>();
+  const document = draft && began && Object.keys(inputs).length > 0 ? began : (initial as Json);
   const shown = typeof fields === "function" ? fields({ ...document, ...inputs }) : fields;
 
   const isEdited = (field: Field) =>
     field.name in inputs && plain(inputs[field.name]) !== plain(toInput(field, document));
   useUnsavedWarning(draft !== undefined && shown.some(isEdited), draft);
 
-  async function run(action: (request: T) => unknown, success?: string) {
+  async function run(action: Props<T>["submit"], success?: string) {
     setBusy(true);
     setOutcome(undefined);
     try {
-      await action(toRequest(shown, inputs, document) as T);
+      await action(toRequest(shown, inputs, document) as T, document);
       // A form on a page goes on to show what the broker has stored.
       if (draft === "page") setInputs((now) => (now === inputs ? {} : now));
       if (success) setOutcome({ message: success, good: true });
     } catch (error) {
       const message = messageOf(error);
+      if (error instanceof ApiError && error.status === 412) void refresh();
       const original = error instanceof ApiError ? error.original : message;
       if (!(error instanceof Cancelled))
         setOutcome({ message, field: error instanceof FieldError ? error.field : blamedField(shown, original) });
@@ -71,7 +75,10 @@ export function Form<T = Json>({
           field={readOnly ? { ...field, fixed: true } : field}
           value={inputs[field.name] ?? toInput(field, document)}
           error={outcome?.field === field.name ? outcome.message : undefined}
-          onChange={(value) => setInputs((old) => ({ ...old, [field.name]: value }))}
+          onChange={(value) => {
+            setBegan(document);
+            setInputs((old) => ({ ...old, [field.name]: value }));
+          }}
         />
       ))}
     </div>
@@ -131,8 +138,8 @@ export function openForm<T = Json>(
   title: string,
   { intro, after, ...props }: Props<T> & { intro?: ReactNode; after?: (result: unknown) => void },
 ) {
-  const submit = async (request: T) => {
-    const result = await props.submit(request);
+  const submit = async (request: T, basis: Json) => {
+    const result = await props.submit(request, basis);
     closeDialog();
     notify(t("Saved"));
     void refresh();

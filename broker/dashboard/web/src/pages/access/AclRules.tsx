@@ -19,7 +19,7 @@ import { setEnabled } from "./Chain";
 import { ClientIdWarning } from "./ClientIdWarning";
 import { approveChange, sourceChain, SOURCES } from "./impact";
 import { openImport } from "./importing";
-import { overridingRule } from "./shadowing";
+import { ShadowedRule } from "./Shadowed";
 
 type Rule = Schemas["RuleRecord"];
 type Owner = Schemas["OwnRules"];
@@ -93,19 +93,6 @@ function addRule(kind: string) {
   });
 }
 
-function Overridden({ rules, index }: { rules: Rule[]; index: number }) {
-  const found = overridingRule(rules, index);
-  if (!found) return null;
-  const { topic } = found.by;
-  return (
-    <div className="warn">
-      {found.stillDenies
-        ? t("The earlier rule for {topic} allows these topics. This one only denies wider subscriptions.", { topic })
-        : t("Never matches: the earlier rule for {topic} decides first.", { topic })}
-    </div>
-  );
-}
-
 function RuleTable({ kind }: { kind: string }) {
   const { search } = useFilters("search");
   const {
@@ -118,13 +105,13 @@ function RuleTable({ kind }: { kind: string }) {
   const meta = list.data?.meta;
   const shown = list.data?.rules ?? list.data?.data?.flatMap(({ rules }) => rules) ?? [];
   const nameOf = (owner: Owner) => owner.username ?? owner.clientid;
-  const replace = async (owner: Owner, rules: Rule[], deleted?: Rule) => {
+  const replace = async (owner: Owner, rules: Rule[], { deleted, draft }: { deleted?: Rule; draft?: object } = {}) => {
     const change = { rules: [{ ...owner, rules }] };
     if (deleted)
       await approveChange(change, t("Delete {name}? This cannot be undone.", { name: deleted.topic }), t("Delete"));
     else if ((await readDatabase())?.enable) await approveChange(change);
     const path = pathOf(kind, nameOf(owner) ?? "");
-    const headers = ifMatch(await readUnchanged<Owner>(path, owner.rules, (current) => current.rules));
+    const headers = ifMatch(await readUnchanged<Owner>(path, owner.rules, (current) => current.rules, draft));
     if (rules.length === 0) return send("DELETE", path, undefined, headers);
     return kind === "all"
       ? send("POST", `${path}?existing=replace&staged=true`, { rules }, headers)
@@ -164,7 +151,7 @@ function RuleTable({ kind }: { kind: string }) {
                 ({ owner, rule, index }) => (
                   <>
                     <Tags items={conditions(rule)} />
-                    <Overridden rules={owner.rules} index={index} />
+                    <ShadowedRule kind={kind} owner={owner} index={index} />
                   </>
                 ),
                 "wrap",
@@ -185,15 +172,17 @@ function RuleTable({ kind }: { kind: string }) {
                     openForm<Rule>(t("Edit"), {
                       single: true,
                       fields: ruleFields(),
-                      initial: rule,
-                      submit: (changed) => replace(owner, owner.rules.with(index, changed)),
+                      initial: { ...rule },
+                      submit: (changed, draft) => replace(owner, owner.rules.with(index, changed), { draft }),
                     })
                   }
                 />
                 <IconCommand
                   label={t("Delete")}
                   icon={<Trash2 />}
-                  onClick={() => perform(() => replace(owner, owner.rules.toSpliced(index, 1), rule), t("Done"))}
+                  onClick={() =>
+                    perform(() => replace(owner, owner.rules.toSpliced(index, 1), { deleted: rule }), t("Done"))
+                  }
                 />
               </>
             )}

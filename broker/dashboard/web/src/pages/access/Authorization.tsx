@@ -14,6 +14,7 @@ import { aclSources } from "./backends";
 import { addEntry, Chain } from "./Chain";
 import { ClientIdWarning } from "./ClientIdWarning";
 import { approveChange, sourceChain, SOURCES } from "./impact";
+import { ShadowedFileRules } from "./Shadowed";
 import { TopicTester } from "./testers";
 
 const SETTINGS = "/authorization/settings";
@@ -71,6 +72,7 @@ export function Authorization() {
         </Banner>
       )}
       {list.data?.sources.some(trustsClientId) && <ClientIdWarning />}
+      <ShadowedFileRules />
       {!!list.data?.sources.length && <Totals />}
       <Card flush>
         <Loaded query={list}>
@@ -98,7 +100,7 @@ export function Authorization() {
                 readOnly={!canWrite()}
                 initial={settings}
                 draft="page"
-                submit={(request) => save(request, settings)}
+                submit={save}
                 fields={[
                   { name: "no_match", label: t("Default decision"), options: keywords("auto", "deny", "allow") },
                   { name: "deny_action", label: t("On denial"), options: keywords("ignore", "disconnect") },

@@ -1,6 +1,6 @@
 import { CircleStop, Play } from "lucide-react";
 import { Link } from "react-router";
-import { api, ifMatch, send, url, type Json, type Schemas } from "../../api/client";
+import { api, ifMatch, readTaggedBy, send, url, type Json, type Schemas } from "../../api/client";
 import { SLOW, useGet } from "../../api/queries";
 import { changedValues, type Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
@@ -36,8 +36,8 @@ const add = () => openForm(t("Add listener"), { fields, submit: (body) => send("
 
 /** Sends only what has changed, so that a masked key and the settings without a field stay. */
 async function edit({ id, type, name }: Listener) {
-  const basis = await send<Json>("GET", url`/listeners/${id}`);
-  const initial = { ...(await send<Settings>("GET", "/configs/listeners"))[type]?.[name], type, name };
+  const read = async () => ({ ...(await send<Settings>("GET", "/configs/listeners"))[type]?.[name], type, name });
+  const initial = await readTaggedBy(url`/listeners/${id}`, read);
   openForm(id, {
     initial,
     fields: (inputs) => fields(inputs, true),
@@ -45,7 +45,7 @@ async function edit({ id, type, name }: Listener) {
       const changes = changedValues([...fields(initial), ...fields(request)], initial, request);
       if (changes.max_connections === null) changes.max_connections = "infinity";
       const body = Object.entries(changes).map(([key, value]) => [key, value ?? ""]);
-      return body.length > 0 && send("PUT", url`/listeners/${id}`, Object.fromEntries(body), ifMatch(basis));
+      return body.length > 0 && send("PUT", url`/listeners/${id}`, Object.fromEntries(body), ifMatch(initial));
     },
   });
 }

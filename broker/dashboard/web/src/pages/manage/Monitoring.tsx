@@ -14,12 +14,12 @@ import { Loaded } from "../../ui/states";
 /** Sends only the keys that have changed, so that the others keep their origin. */
 function Section({ section, fields }: { section: string; fields: Field[] }) {
   const settings = useDocument<Json>(`/configs/${section}`);
-  const submit = async (request: Json) => {
-    const changed = Object.entries(changedValues(fields, settings.data, request));
+  const submit = async (request: Json, shown: Json) => {
+    const changed = Object.entries(changedValues(fields, shown, request));
     if (changed.length > 0) {
       // The tag is that of the whole configuration, so it is read before the section is compared.
       const basis = await send<object>("GET", "/configs");
-      await readUnchanged(`/configs/${section}`, settings.data, (current) => current);
+      await readUnchanged(`/configs/${section}`, shown, (current) => current, shown);
       const values = Object.fromEntries(changed.map(([name, value]) => [`${section}.${name}`, value]));
       await send("PUT", "/configs", values, ifMatch(basis));
     }

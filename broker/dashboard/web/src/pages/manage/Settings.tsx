@@ -2,7 +2,7 @@ import { useQuery } from "@tanstack/react-query";
 import { Download, RotateCcw } from "lucide-react";
 import { useMemo } from "react";
 import { Link } from "react-router";
-import { api, ifMatch, readUnchanged, saveFile, send, type Schemas } from "../../api/client";
+import { api, ifMatch, readUnchanged, saveFile, send, type Json, type Schemas } from "../../api/client";
 import { useGet } from "../../api/queries";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
@@ -24,11 +24,28 @@ import { SectionIndex, sectionOf, sectionTitle } from "./sections";
 const ACCESS_KEY =
   /(^|\.)(authentication|authorization\.(sources|no_match|deny_action)|allow_anonymous|enable_authn|banned\.file)\b/;
 
-/** `shown` is the value that the user has edited. */
-async function change(key: string, value: unknown, shown?: Value | null) {
+function rowsOf(values: Value[] = [], pending: Schemas["PendingValue"][] = []) {
+  const byKey = new Map<string, Row>(values.map((current) => [current.key, { key: current.key, current }]));
+  for (const waiting of pending) byKey.set(waiting.key, { key: waiting.key, current: waiting.current, waiting });
+  return [...byKey.values()];
+}
+
+const readPending = () => send<Schemas["PendingValue"][]>("GET", "/config/pending");
+const readRows = async () => rowsOf(await send<Value[]>("GET", "/configs"), await readPending());
+
+/** The value that was set last. It may wait for a restart. */
+const latest = (row?: Row) => row?.waiting?.pending ?? row?.current;
+
+/** Reads the configuration for its tag. Throws if the value of `shown` has changed since. */
+async function readBasis(shown: Row, draft?: object) {
+  const pending = await readPending();
+  const valueIn = (all: Value[]) => latest(rowsOf(all, pending).find(({ key }) => key === shown.key))?.value;
+  return readUnchanged("/configs", latest(shown)?.value, valueIn, draft);
+}
+
+async function change(key: string, value: unknown, shown?: Row, draft?: object) {
   if (ACCESS_KEY.test(key)) await approveChange({ values: { [key]: value } });
-  const valueIn = (all: Value[]) => all.find((it) => it.key === key)?.value;
-  const basis = shown ? await readUnchanged("/configs", shown.value, valueIn) : undefined;
+  const basis = shown && (await readBasis(shown, draft));
   return send<Schemas["ConfigReport"]>("PUT", "/configs", { [key]: value }, ifMatch(basis));
 }
 
@@ -90,7 +107,8 @@ async function loadDeclarations() {
 }
 
 /** Goes back to a value, which may itself be an earlier change. */
-const restore = (key: string, old?: Value | null) => change(key, old?.origin.kind === "change" ? old.value : null);
+const restore = (shown: Row, old?: Value | null) =>
+  change(shown.key, old?.origin.kind === "change" ? old.value : null, shown);
 /** The page does not know a masked secret. */
 const canRestore = (old?: Value | null) => old?.origin.kind !== "change" || !plain(old.value).includes("***");
 
@@ -116,14 +134,21 @@ function valueField({ key, declared }: Row, value: unknown): Field {
 
 function edit(row: Row) {
   const { key, declared } = row;
-  const old = row.waiting?.pending ?? row.current;
-  const undo = () => perform(() => restore(key, old).then(closeDialog), t("Done"));
+  const old = latest(row);
+  let saved = row;
+  async function submit({ value = "" }: Json, draft: object) {
+    const report = await change(key, value, row, draft);
+    // Undo takes back this value, and not a later one of someone else.
+    saved = (await readRows().catch(() => [])).find((it) => it.key === key) ?? { key };
+    return report;
+  }
+  const undo = () => perform(() => restore(saved, old).then(closeDialog), t("Done"));
   openForm(key, {
     single: true,
     intro: declared?.description,
     initial: { value: old?.value },
     fields: [valueField(row, old?.value)],
-    submit: (request) => change(key, request.value ?? "", row.current),
+    submit,
     after: (report) =>
       openDialog(
         t("Saved"),
@@ -163,10 +188,10 @@ function controls(row: Row) {
   const isDiscardable =
     waiting && [current, waiting.pending].some((value) => value?.origin.kind === "change") && canRestore(current);
   const discard = () =>
-    confirm(t("Discard"), t("Discard the change to {name}?", { name: key }), () => restore(key, current));
+    confirm(t("Discard"), t("Discard the change to {name}?", { name: key }), () => restore(row, current));
   const reset = () =>
     confirm(t("Reset"), t("Reset {name} to the value in the file, or else to its default?", { name: key }), () =>
-      change(key, null),
+      change(key, null, row),
     );
   return (
     <>
@@ -267,12 +292,10 @@ export function Settings() {
   const { data: pending, error, isLoading } = useGet("/config/pending");
   const schema = useQuery({ queryKey: ["declarations"], queryFn: loadDeclarations, staleTime: "static" });
   const declarationOf = schema.data;
-  const rows = useMemo(() => {
-    const byKey = new Map<string, Row>(settings.data?.map((current) => [current.key, { key: current.key, current }]));
-    for (const waiting of pending ?? [])
-      byKey.set(waiting.key, { key: waiting.key, current: waiting.current, waiting });
-    return [...byKey.values()].map((row) => ({ ...row, declared: declarationOf?.(row.key) }));
-  }, [settings.data, pending, declarationOf]);
+  const rows = useMemo(
+    () => rowsOf(settings.data, pending).map((row) => ({ ...row, declared: declarationOf?.(row.key) })),
+    [settings.data, pending, declarationOf],
+  );
   const [search] = useParam("search");
   const [section] = useParam("section");
   const [origin] = useParam("origin");

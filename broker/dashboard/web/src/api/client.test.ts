@@ -1,0 +1,74 @@
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { ifMatch, readForUpdate, readTaggedBy, readUnchanged, send } from "./client";
+import { session } from "./session";
+
+/** What the server has at every path. The path `/status` has its tag, but not its content. */
+let stored: object;
+
+async function serve(request: Request) {
+  const tag = () => ({ ETag: `"${btoa(JSON.stringify(stored))}"` });
+  if (request.method === "PUT") {
+    if (request.headers.get("If-Match") !== tag().ETag)
+      return Response.json({ code: "PRECONDITION_FAILED", message: "stale" }, { status: 412 });
+    stored = (await request.json()) as object;
+  }
+  return Response.json(request.url.endsWith("/status") ? {} : stored, { headers: tag() });
+}
+
+beforeEach(() => {
+  const Absolute = Request;
+  // A browser resolves a path against the page's address.
+  vi.stubGlobal(
+    "Request",
+    class extends Absolute {
+      constructor(path: string, init: RequestInit) {
+        super(new URL(path, "http://broker"), init);
+      }
+    },
+  );
+  vi.stubGlobal("fetch", serve);
+  session.set({ token: "t", username: "u", role: "administrator", version: "" });
+  stored = { qos: 0 };
+});
+
+afterEach(() => {
+  vi.unstubAllGlobals();
+  session.set(null);
+});
+
+test("a stale save shows the other change, and only the next one replaces it", async () => {
+  const { save } = await readForUpdate("/a");
+  stored = { qos: 1 };
+  await expect(save({ qos: 2 })).rejects.toThrow("qos: 0 → 1");
+  expect(stored).toEqual({ qos: 1 });
+  await save({ qos: 2 });
+  expect(stored).toEqual({ qos: 2 });
+});
+
+test("input can be saved after a change that has nothing to show", async () => {
+  const { save } = await readForUpdate("/a");
+  stored = { qos: 0, last_modified_at: 1 };
+  await expect(save({ qos: 2 })).rejects.toThrow("Save again");
+  await save({ qos: 2 });
+  expect(stored).toEqual({ qos: 2 });
+});
+
+test("a conflict shows the edited settings, even if another resource has their tag", async () => {
+  const settings = await readTaggedBy("/status", () => send<object>("GET", "/a"));
+  const save = () => send("PUT", "/status", { qos: 2 }, ifMatch(settings));
+  stored = { qos: 1 };
+  await expect(save()).rejects.toThrow("qos: 0 → 1");
+  await save();
+  expect(stored).toEqual({ qos: 2 });
+});
+
+test("an editor of a part is told of each change of it once, and a stale list always", async () => {
+  const read = (draft?: object) => readUnchanged("/a", 0, ({ qos }: { qos: number }) => qos, draft);
+  const draft = {};
+  for (const qos of [1, 2]) {
+    stored = { qos };
+    await expect(read(draft)).rejects.toThrow(`${qos - 1} → ${qos}`);
+    expect(await read(draft)).toEqual({ qos });
+    await expect(read()).rejects.toThrow("Open it again");
+  }
+});
