@@ -1,13 +1,12 @@
-import { Button, FileButton } from "@mantine/core";
+import { Button, FileButton, TextInput } from "@mantine/core";
 import { Plus, X } from "lucide-react";
 import { useRef } from "react";
 import { t } from "../locale/translate";
 import { IconCommand } from "../ui/controls";
-import { Mono } from "../ui/layout";
 import { perform } from "../ui/overlays";
-import { withFile, type TextFile } from "./fields";
+import { isNamesake, withFile, type TextFile } from "./fields";
 
-/** A list of text files, to which the user adds files of this computer. */
+/** A list of text files, to which the user adds files of this computer. A name can be given its folder. */
 export function FilesInput({ files, onChange }: { files: TextFile[]; onChange: (files: TextFile[]) => void }) {
   const reset = useRef<() => void>(null);
   async function add(chosen: File[]) {
@@ -18,11 +17,22 @@ export function FilesInput({ files, onChange }: { files: TextFile[]; onChange: (
   }
   return (
     <div className="stack" style={{ gap: 6 }}>
-      {files.map(({ name }, index) => (
+      {files.map((file, index) => (
         <div key={index} className="row">
-          <span className="grow">
-            <Mono>{name}</Mono>
-          </span>
+          <TextInput
+            className="grow"
+            classNames={{ input: "mono" }}
+            aria-label={t("File")}
+            spellCheck={false}
+            value={file.name}
+            inputWrapperOrder={["input", "description"]}
+            description={
+              files.some((other) => other !== file && isNamesake(other, file)) && (
+                <span className="warn">{t("Another file has this name. Add the folder, or remove one of them.")}</span>
+              )
+            }
+            onChange={(event) => onChange(files.with(index, { ...file, name: event.target.value }))}
+          />
           <IconCommand label={t("Remove")} icon={<X />} onClick={() => onChange(files.toSpliced(index, 1))} />
         </div>
       ))}

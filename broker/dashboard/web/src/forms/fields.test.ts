@@ -41,8 +41,13 @@ test("an API error is shown at the field that it names", () => {
   expect(blamedField(fields, "the broker is busy")).toBeUndefined();
 });
 
-test("a chosen file replaces the one with its name in any folder", () => {
-  const files = [{ name: "gw/gw.proto", source: "old" }];
-  expect(withFile(files, { name: "gw.proto", source: "new" })).toEqual([{ name: "gw/gw.proto", source: "new" }]);
-  expect(withFile(files, { name: "w.proto", source: "" })).toHaveLength(2);
+test("a chosen file never replaces another of the same name", () => {
+  const files = [
+    { name: "gw/types.proto", source: "a" },
+    { name: "types.proto", source: "b" },
+  ];
+  const other = { name: "types.proto", source: "c" };
+  expect(withFile(files, other)).toEqual([...files, other]);
+  expect(withFile(files, { name: "types.proto", source: "a" })).toEqual(files);
+  expect(withFile(files, { name: "s.proto", source: "a" })).toHaveLength(3);
 });

@@ -32,12 +32,12 @@ export interface TextFile {
   source: string;
 }
 
-/** Adds a file, or replaces the text of those with its name. A browser does not tell a file's folder. */
-export function withFile(files: TextFile[], file: TextFile): TextFile[] {
-  const isSame = ({ name }: TextFile) => `/${name}`.endsWith(`/${file.name}`);
-  if (!files.some(isSame)) return [...files, file];
-  return files.map((old) => (isSame(old) ? { ...old, source: file.source } : old));
-}
+/** Adds a file unless it is there already. It replaces none: a browser does not tell the folder, so one of the same name may be another. */
+export const withFile = (files: TextFile[], file: TextFile) =>
+  files.some((old) => isNamesake(old, file) && old.source === file.source) ? files : [...files, file];
+
+/** Whether `file` has the name of `other`, or the end of its path, so that an import of `file` may find `other`. */
+export const isNamesake = (other: TextFile, file: TextFile) => `/${other.name}`.endsWith(`/${file.name}`);
 
 /** What the API shows in place of a secret. Sending it back keeps the secret. */
 export const MASK = "******";
