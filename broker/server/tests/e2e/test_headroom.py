@@ -75,7 +75,18 @@ def test_status_top_and_the_api_show_usage_and_limits(broker):
     assert usage(json.loads(cli(broker, "status", "--json")))["connections"] == (1, 4, "tcp:default")
     screen = top(broker)
     assert "35 waiting (30 for bridges)" in screen
+    # Memory is what the budget counts. The size of the process has another name.
+    assert re.search(r"usage +memory +.* of 2.0 GiB", status), status
+    assert re.search(r"\nmemory +.* 2.0 GiB ", screen) and re.search(r"iB resident", screen), screen
     assert re.search(r"\nconnections +1 +4 +25 % .*tcp:default\n", screen), screen
+
+
+@pytest.mark.parametrize("budget", [{}, {"store.max_bytes": "128MB"}])
+def test_the_default_limit_of_the_queues_is_within_the_disk_budget(start, budget):
+    broker = start(budget)
+    until(lambda: "queues" in usage(ok(broker, "GET", "/nodes")[0]), "the store has measured its budget")
+    found = usage(ok(broker, "GET", "/nodes")[0])
+    assert 0 < found["queues"][1] < found["disk"][1]
 
 
 def test_a_cluster_shows_its_fullest_node_and_names_a_dead_one(start, tmp_path, idle):

@@ -35,6 +35,7 @@ def test_what_happened_outlasts_the_process(broker):
     assert received() == 1
     lines = run(broker, "history", "--last", "30m").splitlines()
     assert lines[0].split()[:2] == ["TIME", "(UTC)"] and len(lines) > 1
+    assert lines[0].split()[-1] == "RESIDENT", "the memory of `status` is another figure"
 
 
 @pytest.mark.config({"alarms.memory": 1})

@@ -8,14 +8,12 @@ import { testSql, useEvents } from "../api/rules";
 import type { Field } from "../forms/fields";
 import { Form } from "../forms/Form";
 import { t } from "../locale/translate";
-import { bytes, plain, pretty } from "../ui/format";
+import { plain, pretty } from "../ui/format";
 import { Banner, CodeBlock } from "../ui/layout";
+import { CAPTURE_BYTES, capturedMessage } from "./capture";
 import { RenderedAction } from "./RenderedAction";
 
 const CAPTURE_SECONDS = 60;
-
-/** What fits into a request beside the statement. */
-const CAPTURE_BYTES = 512 * 1024;
 
 /** The first item of FROM, for a sample that matches it. */
 const firstSource = (sql = "") => /\bfrom\s+["']([^"']+)/i.exec(sql)?.[1] ?? "t/#";
@@ -34,9 +32,7 @@ function useCapture(filter: string, captured: (message: Json) => void) {
     const take = (packets: Schemas["SeenPacket"][]) => {
       const packet = packets.find(({ from, topic }) => from === "client" && topic);
       if (!packet) return;
-      const { topic, clientid, qos, payload, payload_base64, payload_size: size } = packet;
-      if (size) setFailure(t("The message is too large for a test: {size}.", { size: bytes(size) }));
-      else captured({ topic, clientid, qos, ...(payload_base64 ? { payload_base64 } : { payload }) });
+      captured(capturedMessage(packet));
       setAbort(undefined);
     };
     const end = (message: string) => {

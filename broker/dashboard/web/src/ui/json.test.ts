@@ -1,4 +1,4 @@
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { localTimeToIso, plain } from "./format";
 import { readJson, writeJson } from "./json";
 
@@ -9,7 +9,9 @@ test("integers above 2^53 keep their digits, and text stays text", () => {
 });
 
 test("a time without a zone is local", () => {
-  expect(localTimeToIso("2027-01-31 08:30")).toBe(new Date(2027, 0, 31, 8, 30).toISOString());
-  expect(localTimeToIso("2027-01-31")).toBe(new Date(2027, 0, 31).toISOString());
+  vi.stubEnv("TZ", "Asia/Shanghai");
+  onTestFinished(() => void vi.unstubAllEnvs());
+  expect(localTimeToIso("2027-01-31 08:30")).toBe("2027-01-31T00:30:00.000Z");
+  expect(localTimeToIso("2027-01-31")).toBe("2027-01-30T16:00:00.000Z");
   for (const other of ["17", "-1h", "2027-01-31T08:30:00Z", "2027-13-45"]) expect(localTimeToIso(other)).toBe(other);
 });

@@ -7,22 +7,18 @@ import { readLines } from "../../api/lines";
 import { t } from "../../locale/translate";
 import { Command } from "../../ui/controls";
 import { Filter, useParam } from "../../ui/filters";
-import { bytes, fromBase64, hex, time } from "../../ui/format";
+import { bytes, time } from "../../ui/format";
 import { Banner, Card, Mono, Page, Tags } from "../../ui/layout";
 import { Table } from "../../ui/Table";
 import { ClientLink } from "../clients/ClientLink";
 import { RECENT_MAX, useRecent } from "./recent";
+import { payloadOf, reasonCodes } from "./watched";
 
 export const selectors = () => [
   { value: "topic", label: t("Topic filter") },
   { value: "clientid", label: t("Client ID") },
   { value: "ip_address", label: t("IP address") },
 ];
-
-const reasonCode = (code: number) => `0x${code.toString(16).toUpperCase().padStart(2, "0")}`;
-
-const payloadOf = ({ payload, payload_base64: binary, payload_size: size }: Schemas["SeenPacket"]) =>
-  payload && (binary ? hex(fromBase64(binary)) : payload) + (size ? " …" : "");
 
 export function Packets() {
   const [by, setBy] = useParam("by", "topic");
@@ -93,7 +89,7 @@ export function Packets() {
             ],
             [t("Topic"), (row) => <Mono>{row.topic ?? row.topic_filters?.join(", ")}</Mono>],
             ["QoS", (row) => row.qos],
-            [t("Reason code"), (row) => <Mono>{row.reason_codes?.map(reasonCode).join(", ")}</Mono>],
+            [t("Reason code"), (row) => <Mono>{reasonCodes(row)}</Mono>],
             [t("Size"), (row) => bytes(row.size), "number"],
             [t("Payload"), (row) => <Mono>{payloadOf(row)}</Mono>],
           ]}

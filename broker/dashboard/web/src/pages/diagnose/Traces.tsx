@@ -11,20 +11,20 @@ import { openDialog, perform } from "../../ui/overlays";
 import { Empty, Loaded } from "../../ui/states";
 import { QueryTable } from "../../ui/Table";
 import { selectors } from "./Packets";
+import { TAIL_BYTES, tails, type Tail } from "./tails";
 
-const TAIL_BYTES = 32_768;
 const sizeOf = (trace: Schemas["Trace"]) => Object.values(trace.log_size).reduce((sum, size) => sum + size, 0);
 
-function Tail({ trace }: { trace: Schemas["Trace"] }) {
-  const position = Math.max(0, sizeOf(trace) - TAIL_BYTES);
-  const log = useGet("/trace/{name}/log", { path: { name: trace.name }, query: { position, bytes: TAIL_BYTES } });
+function Log({ name, tail: { node, size, position } }: { name: string; tail: Tail }) {
+  const log = useGet("/trace/{name}/log", { path: { name }, query: { node, position, bytes: TAIL_BYTES } });
   return (
     <>
+      {node && <b>{node}</b>}
       {position > 0 && (
         <Banner tone="warn">
           {t("The last {part} of {size}. Download the trace to read all of it.", {
             part: bytes(TAIL_BYTES),
-            size: bytes(sizeOf(trace)),
+            size: bytes(size),
           })}
         </Banner>
       )}
@@ -52,6 +52,13 @@ const add = () =>
     ],
     submit: ({ value, ...trace }) => api.POST("/trace", { body: { ...trace, [trace.type]: value } }),
   });
+
+/** Reads the sizes again, because the logs have grown since the list was read. */
+async function view(name: string) {
+  const sizes = (await api.GET("/trace")).data?.find((trace) => trace.name === name)?.log_size;
+  const logs = tails(sizes ?? {}).map((tail) => <Log key={tail.node ?? ""} name={name} tail={tail} />);
+  openDialog(name, logs.length > 0 ? logs : <Empty>{t("No data yet.")}</Empty>, 960);
+}
 
 export function Traces() {
   return (
@@ -82,11 +89,7 @@ export function Traces() {
                     onClick={() => perform(() => api.PUT("/trace/{name}/stop", { params }))}
                   />
                 )}
-                <IconCommand
-                  label={t("View")}
-                  icon={<Eye />}
-                  onClick={() => openDialog(row.name, <Tail trace={row} />, 960)}
-                />
+                <IconCommand label={t("View")} icon={<Eye />} onClick={() => perform(() => view(row.name))} />
                 <IconCommand
                   label={t("Download")}
                   icon={<Download />}

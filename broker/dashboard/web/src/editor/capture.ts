@@ -1,0 +1,19 @@
+/** Turns a watched packet into the input of a rule's test. */
+import type { Json, Schemas } from "../api/client";
+import { t } from "../locale/translate";
+import { bytes } from "../ui/format";
+
+/** What fits into a request beside the statement. */
+export const CAPTURE_BYTES = 512 * 1024;
+
+/** Throws if the broker has cut the payload. Below `CAPTURE_BYTES`, it does that only because of the user's role. */
+export function capturedMessage(packet: Schemas["SeenPacket"]): Json {
+  const { topic, clientid, qos, payload, payload_base64, payload_size } = packet;
+  if (!payload_size) return { topic, clientid, qos, ...(payload_base64 ? { payload_base64 } : { payload }) };
+  const size = bytes(payload_size);
+  throw new Error(
+    payload_size > CAPTURE_BYTES
+      ? t("The message is too large for a test: {size}.", { size })
+      : t("The message has {size}. Only an administrator can capture more than its beginning.", { size }),
+  );
+}
