@@ -7,10 +7,10 @@ test("a tenant is created, limited, measured and removed", async ({ page, broker
   await broker.start({ "tenants.attribute": "tenant", "tenants.isolate": "true" });
   await open(page, broker, "/tenants");
   await button(page, "Add tenant").click();
-  await fill(page, { Name: "acme", max_connections: "1", messages_rate: "fast" });
+  await fill(page, { Name: "acme", "Maximum connections": "1", "Rate of messages in": "fast" });
   await save(page);
   await expect(page.getByRole("dialog")).toContainText("must be");
-  await fill(page, { messages_rate: "100/s" });
+  await fill(page, { "Rate of messages in": "100/s" });
   await save(page);
   const row = page.getByRole("row", { name: "acme" });
   await expect(row).toBeVisible();
@@ -20,7 +20,7 @@ test("a tenant is created, limited, measured and removed", async ({ page, broker
   await client.publishAsync("state", "on", { qos: 1, retain: true });
   await expect(broker.connect({ clientId: "b" })).rejects.toThrow();
   await button(page, "Edit").click();
-  await field(page, "max_connections").clear();
+  await field(page, "Maximum connections").clear();
   await save(page);
   await expect.poll(async () => (await broker.api("GET", "/tenants/acme")).limits).toEqual({ messages_rate: "100/s" });
 

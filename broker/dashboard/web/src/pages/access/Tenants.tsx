@@ -1,6 +1,6 @@
 import { Eye, Trash2 } from "lucide-react";
 import { Link } from "react-router";
-import { api, ApiError, ifMatch, send, url, type Schemas } from "../../api/client";
+import { api, find, ifMatch, send, url, type Schemas } from "../../api/client";
 import { SLOW, useGet } from "../../api/queries";
 import { session } from "../../api/session";
 import { manualLink } from "../../app/help";
@@ -9,7 +9,7 @@ import { openForm } from "../../forms/Form";
 import { t } from "../../locale/translate";
 import { Add, Edit, IconCommand } from "../../ui/controls";
 import { bytes, count } from "../../ui/format";
-import { Card, Facts, Page, Status, Tags } from "../../ui/layout";
+import { Banner, Card, Facts, Page, Status } from "../../ui/layout";
 import { approve, openDialog, perform } from "../../ui/overlays";
 import { usePaging } from "../../ui/paging";
 import { Loaded } from "../../ui/states";
@@ -19,20 +19,32 @@ import { RemovalCounts } from "../clients/remove";
 type Tenant = Schemas["TenantView"];
 type Usage = Schemas["TenantUsage"];
 
-/** The usual limits of a plan, and then those under "Advanced". */
-const LIMITS = [
-  "max_connections",
-  "max_sessions",
-  "messages_rate",
-  "bytes_rate",
-  "max_retained_messages",
-  "max_delayed_messages",
-];
-const OTHER_LIMITS = [
-  ["max_subscriptions", "max_waiting_bytes", "max_retained_bytes", "max_conn_rate", "max_conn_burst"],
-  ["messages_burst", "bytes_burst", "subscribes_rate", "subscribes_burst"],
-  ["delivery_messages_rate", "delivery_messages_burst", "delivery_bytes_rate", "delivery_bytes_burst"],
-].flat();
+/** The usual limits of a plan. */
+const usualLimits = () => ({
+  max_connections: t("Maximum connections"),
+  max_sessions: t("Maximum sessions"),
+  messages_rate: t("Rate of messages in"),
+  bytes_rate: t("Rate of bytes in"),
+  max_retained_messages: t("Maximum retained messages"),
+  max_delayed_messages: t("Maximum delayed messages"),
+});
+
+const limitLabels = (): Record<string, string> => ({
+  ...usualLimits(),
+  max_subscriptions: t("Maximum subscriptions"),
+  max_waiting_bytes: t("Maximum queued bytes"),
+  max_retained_bytes: t("Maximum retained bytes"),
+  max_conn_rate: t("Rate of connections"),
+  max_conn_burst: t("Burst of connections"),
+  messages_burst: t("Burst of messages in"),
+  bytes_burst: t("Burst of bytes in"),
+  subscribes_rate: t("Rate of SUBSCRIBE packets"),
+  subscribes_burst: t("Burst of SUBSCRIBE packets"),
+  delivery_messages_rate: t("Rate of messages out"),
+  delivery_messages_burst: t("Burst of messages out"),
+  delivery_bytes_rate: t("Rate of bytes out"),
+  delivery_bytes_burst: t("Burst of bytes out"),
+});
 
 const read = (name: string) => send<Tenant>("GET", url`/tenants/${name}`);
 
@@ -59,11 +71,11 @@ function UsageFacts({ usage }: { usage: Usage }) {
 }
 
 function Details({ usage, effective_limits }: Tenant) {
-  const limits = Object.entries(effective_limits ?? {}).map(([key, value]) => `${key} = ${value}`);
+  const labels = limitLabels();
   return (
     <>
       <UsageFacts usage={usage} />
-      <Tags items={limits} />
+      <Facts items={Object.entries(effective_limits ?? {}).map(([key, value]) => [labels[key] ?? key, value])} />
     </>
   );
 }
@@ -81,32 +93,25 @@ function OwnTenant({ name }: { name: string }) {
   );
 }
 
-async function exists(name: string) {
-  try {
-    return !!(await read(name));
-  } catch (error) {
-    if (error instanceof ApiError && error.status === 404) return false;
-    throw error;
-  }
-}
-
 function edit(tenant?: Tenant) {
-  const keys = [...LIMITS, ...OTHER_LIMITS];
+  const [labels, usual] = [limitLabels(), usualLimits()];
+  const keys = Object.keys(labels);
   openForm<{ name: string; description?: string; limits?: Record<string, string> }>(tenant?.name ?? t("Add tenant"), {
     intro: t("An empty limit has the default of the section tenants. Write rates as 100/s, and sizes as 10MB."),
     initial: tenant && { name: tenant.name, description: tenant.description, limits: tenant.limits },
     fields: [
       { name: "name", label: t("Name"), required: true, fixed: !!tenant },
       { name: "description", label: t("Description") },
-      ...keys.map((key) => ({
+      ...Object.entries(labels).map(([key, label]) => ({
         name: `limits.${key}`,
-        label: key,
-        advanced: !LIMITS.includes(key),
+        label,
+        advanced: !(key in usual),
         placeholder: tenant?.limits[key] ? undefined : tenant?.effective_limits?.[key],
       })),
     ],
     submit: async ({ name, description = "", limits = {} }) => {
-      if (!tenant && (await exists(name))) throw new FieldError("name", t("This tenant exists already."));
+      if (!tenant && (await find(url`/tenants/${name}`)))
+        throw new FieldError("name", t("This tenant exists already."));
       const body = { description, limits: Object.fromEntries(keys.map((key) => [key, limits[key] ?? null])) };
       await send("PUT", url`/tenants/${name}`, body, ifMatch(tenant));
     },
@@ -149,9 +154,9 @@ function AllTenants() {
       actions={isolated && <Add label={t("Add tenant")} onClick={() => edit()} />}
     >
       {isolated === false && (
-        <p>
+        <Banner tone="warn">
           {t("Tenants are not isolated.")} <Link to={manualLink("guide/tenants.md")}>{t("Set up tenants.")}</Link>
-        </p>
+        </Banner>
       )}
       <Card flush>
         <QueryTable
@@ -167,13 +172,13 @@ function AllTenants() {
               ),
             ],
             [t("Description"), (row) => row.description, "wrap"],
-            [t("Connections"), ({ usage }) => count(usage.connections)],
-            [t("Sessions"), ({ usage }) => count(usage.sessions)],
-            [t("Messages in"), ({ usage }) => count(usage.messages_received)],
-            [t("Messages out"), ({ usage }) => count(usage.messages_sent)],
-            [t("Bytes"), ({ usage }) => bytes(usage.bytes_received + usage.bytes_sent)],
-            [t("Queued bytes"), ({ usage }) => bytes(usage.queued_bytes)],
-            [t("Refusals"), ({ usage }) => count(refusals(usage))],
+            [t("Connections"), ({ usage }) => count(usage.connections), "number"],
+            [t("Sessions"), ({ usage }) => count(usage.sessions), "number"],
+            [t("Messages in"), ({ usage }) => count(usage.messages_received), "number"],
+            [t("Messages out"), ({ usage }) => count(usage.messages_sent), "number"],
+            [t("Bytes"), ({ usage }) => bytes(usage.bytes_received + usage.bytes_sent), "number"],
+            [t("Queued bytes"), ({ usage }) => bytes(usage.queued_bytes), "number"],
+            [t("Refusals"), ({ usage }) => count(refusals(usage)), "number"],
           ]}
           controls={({ name }) => (
             <>

@@ -10,7 +10,7 @@ import { Filter, useParam } from "../../ui/filters";
 import { duration, time, toBase64 } from "../../ui/format";
 import { Banner, Card, Facts, Mono } from "../../ui/layout";
 import { Payload } from "../../ui/Payload";
-import { Loaded } from "../../ui/states";
+import { Empty, Loaded } from "../../ui/states";
 
 const fields = (topic: string | undefined, isMqtt3: boolean): Field[] => [
   { name: "topic", label: t("Topic"), required: true, initial: topic, help: t("The device must subscribe to it.") },
@@ -79,7 +79,11 @@ function FollowedCommand({ id }: { id: string }) {
               [t("Expires at"), time(expire_at)],
             ]}
           />
-          {state === "queued" && <Command label={t("Withdraw")} onClick={withdraw} />}
+          {state === "queued" && (
+            <div>
+              <Command label={t("Withdraw")} onClick={withdraw} />
+            </div>
+          )}
           {reply && <Reply {...reply} />}
         </>
       )}
@@ -120,7 +124,11 @@ export function RequestPanel({ clientid }: { clientid: string }) {
         )}
       </Card>
       <Card title={t("Follow a command")} actions={<Filter name="command" label={t("Command ID")} />}>
-        {id && <FollowedCommand key={id} id={id} />}
+        {id ? (
+          <FollowedCommand key={id} id={id} />
+        ) : (
+          <Empty>{t("Send a command that waits for a sleeping device, or enter its ID.")}</Empty>
+        )}
       </Card>
     </>
   );
