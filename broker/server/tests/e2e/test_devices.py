@@ -230,6 +230,19 @@ def test_factory_passwords_are_imported_as_devices(broker):
     assert connack(broker, login) == BANNED
 
 
+@pytest.mark.config(
+    {"authentication": [{"backend": "built_in_database", "password_hash_algorithm": {"name": "sha256"}}]}
+)
+def test_factory_passwords_get_a_fast_hash_if_one_is_configured(broker):
+    assert imported(broker, "users", "user_id,password\nm1,one\n", "--devices").stdout == "1 devices\n"
+    assert "$sha256$" in run(broker, "users", "export")
+    assert listed(broker) == ["m1"]
+    login = {"client_id": "m1", "user": "m1", "password": b"one"}
+    assert connack(broker, login) == 0
+    for wrong in {"client_id": "any"}, {"password": b"two"}:
+        assert connack(broker, login | wrong) == BAD_USER_NAME_OR_PASSWORD
+
+
 def retained(broker):
     return sorted(it["topic"] for it in api(broker, "GET", "/mqtt/retainer/messages")[1]["data"])
 

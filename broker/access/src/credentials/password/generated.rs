@@ -1,5 +1,5 @@
 //! Random device secrets. With 128 bits they cannot be guessed, so they need no slow hash.
-//! An imported password of a device can be guessed, and gets one.
+//! An imported password of a device may be guessable, and gets one unless the settings name a fast hash.
 
 use super::{HashError, HashSettings, Password, hash_password, hex_digest};
 
@@ -13,6 +13,9 @@ const DEVICE_MARKER: &str = "generated.device.";
 /// so the rest of the salt does not affect that form.
 const IMPORTED_MARKER: &[u8] = b"imported.device";
 const IMPORTED_MARKER_BASE64: &str = "aW1wb3J0ZWQuZGV2aWNl";
+
+/// The same for a fast hash. It extends [`DEVICE_MARKER`], so that nodes of any version see a device.
+const FAST_IMPORTED_MARKER: &str = "generated.device.imported.";
 
 const FORMAT: &str = "$sha256$prefix$";
 
@@ -35,11 +38,25 @@ impl HashSettings {
         salt: &[u8; 16],
     ) -> Result<(String, Password), HashError> {
         if !self.is_scram() {
-            return fast_hash(MARKER, secret, salt);
+            return generated(MARKER, secret, salt);
         }
         let secret = hex::encode(secret);
         let stored = self.hash(secret.as_bytes(), salt)?;
         Ok((secret, stored))
+    }
+
+    /// Hashes the imported password of an enrolled device: with Argon2id, or with salted SHA-256 if these settings name a
+    /// fast hash. Only these two formats can mark a device. `salt` must be random.
+    ///
+    /// # Errors
+    ///
+    /// As for [`hash_password`].
+    pub fn hash_for_device(self, password: &[u8], salt: &[u8; 16]) -> Result<Password, HashError> {
+        if self.is_slow() {
+            Password::new(&hash_password(password, &[IMPORTED_MARKER, salt].concat())?)
+        } else {
+            fast_hash(FAST_IMPORTED_MARKER, password, salt)
+        }
     }
 }
 
@@ -53,16 +70,7 @@ impl Password {
         secret: &[u8; 16],
         salt: &[u8; 16],
     ) -> Result<(String, Self), HashError> {
-        fast_hash(DEVICE_MARKER, secret, salt)
-    }
-
-    /// Hashes the imported password of an enrolled device with Argon2id. `salt` must be random.
-    ///
-    /// # Errors
-    ///
-    /// As for [`hash_password`].
-    pub fn hash_for_device(password: &[u8], salt: &[u8; 16]) -> Result<Self, HashError> {
-        Self::new(&hash_password(password, &[IMPORTED_MARKER, salt].concat())?)
+        generated(DEVICE_MARKER, secret, salt)
     }
 
     /// Whether this belongs to an enrolled device: a user that is bound to the client ID of the same name.
@@ -90,15 +98,49 @@ impl Password {
     pub(crate) fn is_generated(&self) -> bool {
         self.0
             .strip_prefix(FORMAT)
-            .is_some_and(|salt| salt.starts_with(MARKER))
+            .is_some_and(|salt| salt.starts_with(MARKER) && !salt.starts_with(FAST_IMPORTED_MARKER))
     }
 }
 
-fn fast_hash(marker: &str, secret: &[u8], salt: &[u8]) -> Result<(String, Password), HashError> {
-    let (secret, salt) = (
-        hex::encode(secret),
-        format!("{marker}{}", hex::encode(salt)),
-    );
-    let digest = hex_digest("sha256", format!("{salt}{secret}").as_bytes());
-    Ok((secret, Password::new(&format!("{FORMAT}{salt}${digest}"))?))
+fn generated(marker: &str, secret: &[u8], salt: &[u8]) -> Result<(String, Password), HashError> {
+    let secret = hex::encode(secret);
+    let stored = fast_hash(marker, secret.as_bytes(), salt)?;
+    Ok((secret, stored))
+}
+
+fn fast_hash(marker: &str, password: &[u8], salt: &[u8]) -> Result<Password, HashError> {
+    let salt = format!("{marker}{}", hex::encode(salt));
+    let digest = hex_digest("sha256", &[salt.as_bytes(), password].concat());
+    Password::new(&format!("{FORMAT}{salt}${digest}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_imported_device_gets_a_fast_hash_only_if_the_settings_name_one() {
+        for (function, is_slow) in [
+            (None, true),
+            (Some("bcrypt"), true),
+            (Some("pbkdf2"), true),
+            (Some("scram_sha256"), true),
+            (Some("md5"), false),
+            (Some("plain"), false),
+            (Some("sha256"), false),
+        ] {
+            let settings = HashSettings {
+                function,
+                salt: "none",
+                ..HashSettings::default()
+            };
+            let hashed = |salt| settings.hash_for_device(b"factory", &[salt; 16]);
+            let stored = hashed(1).expect("it can be hashed");
+            assert_eq!(stored.is_slow(), is_slow, "{function:?}");
+            assert!(stored.verify(b"factory") && !stored.verify(b"other"));
+            assert!(stored.is_for_device());
+            assert!(!stored.is_generated() && stored.device_salt().is_none());
+            assert_ne!(hashed(2), Ok(stored), "it is always salted");
+        }
+    }
 }

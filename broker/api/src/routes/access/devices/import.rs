@@ -1,6 +1,6 @@
 //! Imported users that are enrolled as devices, with the passwords that they already have.
 
-use broker_access::{ImportedUser, Password, User};
+use broker_access::{HashSettings, ImportedUser, User};
 use broker_control::{BrokerHandle, random_bytes};
 
 use super::enrol::{check_id, check_tenants};
@@ -39,9 +39,9 @@ pub(crate) fn check_enrolment(broker: &BrokerHandle, ids: &[String]) -> Result<(
 }
 
 /// Builds the stored user of a device. This blocks while the password is hashed.
-pub(crate) fn device_user(password: &str) -> Result<User, Problem> {
+pub(crate) fn device_user(password: &str, settings: HashSettings) -> Result<User, Problem> {
     let salt = random_bytes().map_err(|error| Problem::unavailable(error.to_string()))?;
-    let password = Password::hash_for_device(password.as_bytes(), &salt);
+    let password = settings.hash_for_device(password.as_bytes(), &salt);
     Ok(User {
         password: password.map_err(|error| Problem::bad_request(error.to_string()))?,
         superuser: false,

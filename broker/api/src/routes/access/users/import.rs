@@ -309,7 +309,11 @@ async fn import_devices(
 ) -> Result<Json<Imported>, Problem> {
     let broker = &context.broker;
     let ids = import.check_devices(broker, id)?;
-    let changes = convert_all(import.records, |record| device_user(&record.password)).await?;
+    // The authenticator may be added only below, with the default hash.
+    let (_, settings) = broker.users().await.unzip();
+    let settings = settings.unwrap_or_default();
+    let convert = move |record: &ImportRecord| device_user(&record.password, settings);
+    let changes = convert_all(import.records, convert).await?;
     // A device may have been revoked while the passwords were hashed.
     check_enrolment(broker, &ids)?;
     if !ids.is_empty() && ensure_authenticator(context).await? {
