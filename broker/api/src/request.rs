@@ -20,6 +20,6 @@ pub use self::extract::{CONFIRM, OPEN_ACCESS};
 pub(crate) use self::log_files::{LogFiles, remove};
 pub(crate) use self::pagination::{
     Cursor, NamesQuery, PageMeta, PageSpec, apply_on_owner, gather, gather_counted, gather_if,
-    page_by_name, page_of, search_by_name,
+    page_by_name, page_of, rows_after, search_by_name,
 };
 pub(crate) use self::subjects::{AuditNames, Audited, Subjects};

@@ -13,7 +13,7 @@ use wire_message::ShardId;
 
 use super::error::Problem;
 
-pub(crate) use by_name::{NamesQuery, page_by_name, search_by_name};
+pub(crate) use by_name::{NamesQuery, page_by_name, rows_after, search_by_name};
 
 /// Default page size.
 const DEFAULT_LIMIT: usize = 100;

@@ -1,7 +1,8 @@
 //! Pages of lists that are ordered by name.
 
-use core::fmt;
 use core::str::FromStr;
+use core::{fmt, iter};
+use std::collections::VecDeque;
 
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -9,8 +10,11 @@ use utoipa::IntoParams;
 use super::{LIMIT_MAX, PageMeta, PageSpec};
 use crate::request::error::Problem;
 
-/// Rows that a search reads at a time.
-const SEARCH_BATCH: usize = 1000;
+/// Rows that [`rows_after`] reads at a time. Further rows follow in the next batch.
+const BATCH_MAX: usize = 1000;
+
+/// Rows of a list that a search reads to its end, to count the matches. In a longer list, a page may have no count.
+const COUNTED_MAX: usize = 5000;
 
 /// Pagination parameters
 #[derive(Deserialize, IntoParams)]
@@ -62,40 +66,69 @@ pub(crate) fn page_by_name<T>(
         skip -= skipped.len();
     }
     let rows = read(after.as_deref(), paging.limit + 1)?;
-    Ok(page(&paging, rows, count))
+    Ok(page(&paging, rows, Some(count)))
 }
 
-/// Like [`page_by_name`], for the rows that `selects` accepts. It reads the whole list in batches, to count them.
+/// Like [`page_by_name`], for the rows that `selects` accepts. It stops reading when the page is full, so the page has a count
+/// only if it is requested by its number, and is the last one or the list is short.
 pub(crate) fn search_by_name<T>(
     query: &NamesQuery,
+    len: usize,
     read: impl Fn(Option<&str>, usize) -> Result<Rows<T>, Problem>,
     selects: impl Fn(&str, &T) -> bool,
 ) -> Result<(Rows<T>, PageMeta), Problem> {
     let paging = PageSpec::<NameCursor>::new(query.cursor.as_deref(), query.page, query.limit)?;
-    let (mut rows, mut count, mut skip) = (Vec::new(), 0, paging.skip);
-    let mut batch = read(None, SEARCH_BATCH)?;
-    while let Some(last) = batch.last().map(|(name, _)| name.clone()) {
-        for (name, row) in batch.into_iter().filter(|(name, row)| selects(name, row)) {
-            count += 1;
-            if skip > 0 {
-                skip -= 1;
-            } else if rows.len() <= paging.limit && Some(&name) > paging.from.0.as_ref() {
-                rows.push((name, row));
-            }
+    let is_numbered = paging.page.is_some();
+    let (mut rows, mut count) = (Vec::new(), 0);
+    for row in rows_after(paging.from.0.clone(), paging.limit + 1, read) {
+        let (name, row) = row?;
+        if !selects(&name, &row) {
+            continue;
         }
-        batch = read(Some(&last), SEARCH_BATCH)?;
+        if count >= paging.skip as usize && rows.len() <= paging.limit {
+            rows.push((name, row));
+        }
+        count += 1;
+        if rows.len() > paging.limit && (!is_numbered || len > COUNTED_MAX) {
+            return Ok(page(&paging, rows, None));
+        }
     }
-    Ok(page(&paging, rows, count))
+    Ok(page(&paging, rows, is_numbered.then_some(count)))
+}
+
+/// The rows that follow the name `after`. They are read on demand, in batches that start with `expected` rows and double.
+pub(crate) fn rows_after<T>(
+    mut after: Option<Box<str>>,
+    expected: usize,
+    read: impl Fn(Option<&str>, usize) -> Result<Rows<T>, Problem>,
+) -> impl Iterator<Item = Result<(Box<str>, T), Problem>> {
+    let (mut batch, mut next_size) = (VecDeque::new(), Some(expected));
+    iter::from_fn(move || {
+        if batch.is_empty() {
+            let size = next_size.take()?.clamp(1, BATCH_MAX);
+            batch = match read(after.as_deref(), size) {
+                Ok(rows) => rows.into(),
+                Err(problem) => return Some(Err(problem)),
+            };
+            after = batch.back().map(|(name, _)| name.clone());
+            next_size = (batch.len() == size).then_some(size * 2);
+        }
+        batch.pop_front().map(Ok)
+    })
 }
 
 /// Makes a page of `rows`, which has one row too many if another page follows.
-fn page<T>(paging: &PageSpec<NameCursor>, mut rows: Rows<T>, count: usize) -> (Rows<T>, PageMeta) {
+fn page<T>(
+    paging: &PageSpec<NameCursor>,
+    mut rows: Rows<T>,
+    count: Option<usize>,
+) -> (Rows<T>, PageMeta) {
     let has_more = rows.len() > paging.limit;
     rows.truncate(paging.limit);
     let last = rows.last().filter(|_| has_more);
     let next = last.map(|(name, _)| NameCursor(Some(name.clone())));
     let meta = PageMeta {
-        count: Some(count as u64),
+        count: count.map(|it| it as u64),
         ..paging.meta(next)
     };
     (rows, meta)
@@ -103,6 +136,8 @@ fn page<T>(paging: &PageSpec<NameCursor>, mut rows: Rows<T>, count: usize) -> (R
 
 #[cfg(test)]
 mod tests {
+    use core::cell::Cell;
+
     use super::*;
 
     #[test]
@@ -140,5 +175,58 @@ mod tests {
             assert_eq!(found, (expected.to_owned(), next.map(str::to_owned)));
         }
         assert!(page(Some("n2"), Some(2)).is_err() && page(None, Some(0)).is_err());
+    }
+
+    /// Searches the names `000000` to `len - 1` by their suffix, in pages of three. Also returns the number of rows read.
+    fn search(
+        len: usize,
+        suffix: &str,
+        cursor: Option<&str>,
+        page: Option<u32>,
+    ) -> (Vec<usize>, PageMeta, usize) {
+        let number = |name: &str| name.parse::<usize>().expect("a number");
+        let rows_read = Cell::new(0);
+        let read = |after: Option<&str>, limit: usize| {
+            let numbers = (after.map_or(0, |it| number(it) + 1)..len).take(limit);
+            rows_read.set(rows_read.get() + numbers.len());
+            Ok(numbers.map(|it| (format!("{it:06}").into(), ())).collect())
+        };
+        let query = NamesQuery {
+            cursor: cursor.map(str::to_owned),
+            page,
+            limit: Some(3),
+        };
+        let found = search_by_name(&query, len, read, |name, ()| name.ends_with(suffix));
+        let (rows, meta) = found.expect("valid");
+        let numbers = rows.iter().map(|(name, ())| number(name));
+        (numbers.collect(), meta, rows_read.get())
+    }
+
+    #[test]
+    fn a_search_of_a_long_list_stops_when_its_page_is_full() {
+        for (suffix, cursor, page, expected, rows_read) in [
+            ("", None, None, [0, 1, 2], 4),
+            ("", None, Some(2), [3, 4, 5], 12),
+            ("", Some("050000"), None, [50_001, 50_002, 50_003], 4),
+            ("7", None, None, [7, 17, 27], 60),
+        ] {
+            let (found, meta, read) = search(100_000, suffix, cursor, page);
+            assert_eq!((found, read), (expected.to_vec(), rows_read));
+            assert_eq!(meta.cursor, Some(format!("{:06}", expected[2])));
+            assert_eq!(meta.count, None);
+        }
+    }
+
+    #[test]
+    fn a_search_has_a_count_if_it_has_read_the_whole_list() {
+        for (len, cursor, page, expected, count) in [
+            (COUNTED_MAX, None, None, vec![777, 1777, 2777], Some(5)),
+            (8000, None, Some(3), vec![6777, 7777], Some(8)),
+            (8000, None, Some(4), vec![], Some(8)),
+            (8000, Some("005777"), None, vec![6777, 7777], None),
+        ] {
+            let (found, meta, _) = search(len, "777", cursor, page);
+            assert_eq!((found, meta.count), (expected, count));
+        }
     }
 }

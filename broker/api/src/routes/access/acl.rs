@@ -197,9 +197,10 @@ pub(crate) async fn list_rules(
                 .map_err(|error| unreadable(&error))?;
             Ok(names.into_iter().map(|name| (name, ())).collect())
         };
+        let len = rules.dynamic_acl().count(scope);
         let (data, meta) = match filter.part(scope)? {
-            Some(part) => search_by_name(&query, list, |name, ()| name.contains(&part))?,
-            None => page_by_name(&query, rules.dynamic_acl().count(scope), list)?,
+            Some(part) => search_by_name(&query, len, list, |name, ()| name.contains(&part))?,
+            None => page_by_name(&query, len, list)?,
         };
         let own = |name: &str| Ok(OwnRules::new(scope, name, &rules.find(scope, name)?));
         let data: io::Result<_> = data.iter().map(|(name, ())| own(name)).collect();

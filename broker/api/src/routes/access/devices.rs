@@ -19,7 +19,9 @@ use utoipa::{IntoParams, ToSchema};
 use super::users::read_error;
 use crate::auth::Namespace;
 use crate::cluster;
-use crate::request::{PageMeta, PageSpec, Parameters, PathParams, Problem, run_blocking, time};
+use crate::request::{
+    PageMeta, PageSpec, Parameters, PathParams, Problem, rows_after, run_blocking, time,
+};
 use crate::routes::clients::presence::PresenceView;
 
 /// Users that one request examines. Full: the page ends early, with a cursor.
@@ -106,11 +108,11 @@ pub(crate) async fn list_devices(
         limit,
         page: None,
     };
-    let (mut ids, next) =
-        run_blocking(move || scan(&users, &prefix, &from).map_err(|it| read_error(&it))).await?;
-    if query.state.is_none() && missing.is_none() {
-        ids.truncate(limit + 1);
-    }
+    // A filter needs the state of the devices, for which the nodes are asked only once.
+    let is_filtered = query.state.is_some() || missing.is_some();
+    let wanted = if is_filtered { SCAN_MAX } else { limit + 1 };
+    let read = move |after: &str, limit| users_with_prefix(&users, &prefix, after, limit);
+    let (ids, next) = run_blocking(move || scan(&from, wanted, read)).await?;
     let mut next = next.and_then(|it| namespace.own_id(&it).map(Box::<str>::from));
     let mut data = describe(&broker, &namespace, ids).await?;
     data.retain(|device| {
@@ -153,12 +155,26 @@ async fn require_device(broker: &BrokerHandle, id: &str) -> Result<(), Problem> 
 /// Device IDs, and the cursor if more may follow.
 type Scanned = (Vec<Box<str>>, Option<Box<str>>);
 
-/// Finds the devices with `prefix` among the next users after the name `after`.
-fn scan(users: &UserStore, prefix: &str, after: &str) -> io::Result<Scanned> {
-    let mut found = users_with_prefix(users, prefix, after, SCAN_MAX)?;
-    let next = found.get(SCAN_MAX - 1).map(|(name, _)| name.clone());
-    found.retain(|(_, user)| user.password.is_for_device());
-    Ok((found.into_iter().map(|(name, _)| name).collect(), next))
+/// Finds up to `wanted` devices among the next users that `read` returns after the name `after`.
+fn scan(
+    after: &str,
+    wanted: usize,
+    read: impl Fn(&str, usize) -> io::Result<Vec<(Box<str>, User)>>,
+) -> Result<Scanned, Problem> {
+    let users = rows_after(Some(after.into()), wanted, |after, limit| {
+        read(after.unwrap_or_default(), limit).map_err(|error| read_error(&error))
+    });
+    let mut ids = Vec::new();
+    for (index, user) in users.enumerate() {
+        let (name, user) = user?;
+        if user.password.is_for_device() {
+            ids.push(name.clone());
+        }
+        if ids.len() == wanted || index + 1 == SCAN_MAX {
+            return Ok((ids, Some(name)));
+        }
+    }
+    Ok((ids, None))
 }
 
 /// Up to `limit` users whose name starts with `prefix`, after the name `after`.
@@ -213,4 +229,46 @@ async fn describe(
         }
     });
     Ok(devices.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use core::cell::Cell;
+
+    use broker_access::Password;
+
+    use super::*;
+
+    #[test]
+    fn a_scan_stops_when_it_has_enough_devices_or_has_examined_too_many_users() {
+        let (_, device) = Password::generate_for_device(&[1; 16], &[2; 16]).unwrap();
+        let other = Password::new("$plain$x").unwrap();
+        // Every `step`th of `len` users is a device.
+        for (len, step, expected) in [
+            (100_000, 1, (51, Some("000051"), 51)),
+            (100_000, 2, (51, Some("000102"), 153)),
+            (100_000, 1000, (5, Some("005000"), 5581)),
+            (60, 2, (30, None, 60)),
+        ] {
+            let rows_read = Cell::new(0);
+            let user = |number: usize| User {
+                password: if number.is_multiple_of(step) {
+                    &device
+                } else {
+                    &other
+                }
+                .clone(),
+                superuser: false,
+            };
+            let read = |after: &str, limit: usize| {
+                let numbers = (after.parse::<usize>().unwrap_or(0) + 1..=len).take(limit);
+                let users = numbers.map(|it| (Box::from(format!("{it:06}")), user(it)));
+                let users: Vec<_> = users.collect();
+                rows_read.set(rows_read.get() + users.len());
+                Ok(users)
+            };
+            let (ids, next) = scan("", 51, read).unwrap();
+            assert_eq!((ids.len(), next.as_deref(), rows_read.get()), expected);
+        }
+    }
 }

@@ -183,7 +183,7 @@ fn page<T>(
     let (found, meta) = if part.is_empty() && filter.is_superuser.is_none() {
         page_by_name(query, users.len(), read)?
     } else {
-        search_by_name(query, read, |name, user| {
+        search_by_name(query, users.len(), read, |name, user| {
             name.contains(part) && filter.is_superuser.is_none_or(|it| it == user.superuser)
         })?
     };
