@@ -14,7 +14,7 @@ use std::{fs, thread};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_api::{CONFIRM, OPEN_ACCESS};
+use broker_api::{CONFIRM, ErrorCode, OPEN_ACCESS};
 use broker_config::{API_ADDRESS_FILE, API_KEY_FILE, Config};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
@@ -57,6 +57,12 @@ pub(crate) struct Broker {
     node: Option<String>,
     /// Further headers of every request.
     headers: Vec<(&'static str, String)>,
+}
+
+/// An error response of the API.
+struct Refusal {
+    code: Option<String>,
+    message: String,
 }
 
 /// Why a command failed.
@@ -226,6 +232,15 @@ impl Broker {
         broker.request("POST", path, body)
     }
 
+    /// Sends a POST that creates a resource. Returns `false` if the resource exists already.
+    pub(crate) fn create(&self, path: &str, body: &str) -> Result<bool, CliError> {
+        match self.exchange("POST", path, (JSON, body.as_bytes()))? {
+            Ok(reply) => self.text_of(reply).map(|_| true),
+            Err(it) if it.code.as_deref() == Some(ErrorCode::AlreadyExists.name()) => Ok(false),
+            Err(it) => Err(CliError::Refused(it.message)),
+        }
+    }
+
     /// Sends a JSON request and returns the response body.
     pub(crate) fn request(&self, method: &str, path: &str, body: &str) -> Result<String, CliError> {
         self.send(method, path, (JSON, body))
@@ -260,8 +275,19 @@ impl Broker {
         &self,
         method: &str,
         path: &str,
-        (kind, body): (&str, &[u8]),
+        content: (&str, &[u8]),
     ) -> Result<Response<Body>, CliError> {
+        let reply = self.exchange(method, path, content)?;
+        reply.map_err(|refusal| CliError::Refused(refusal.message))
+    }
+
+    /// Sends a request. The outer error means that the API has not answered.
+    fn exchange(
+        &self,
+        method: &str,
+        path: &str,
+        (kind, body): (&str, &[u8]),
+    ) -> Result<Result<Response<Body>, Refusal>, CliError> {
         let separator = if path.contains('?') { '&' } else { '?' };
         let node = self
             .node
@@ -295,7 +321,7 @@ impl Broker {
         let mut reply = reply.map_err(|error| self.failed(&remote::describe(&error)))?;
         if reply.status().is_success() {
             failed_nodes::note(reply.headers());
-            return Ok(reply);
+            return Ok(Ok(reply));
         }
         let status = reply.status();
         if status.is_redirection() {
@@ -309,12 +335,12 @@ impl Broker {
         if text.trim().is_empty() || reply.body().mime_type() == Some("text/html") {
             return Err(self.failed(&format!("status {status}; is this the address of its API?")));
         }
-        let problem = serde_json::from_str::<Value>(&text).ok();
-        let message = problem
-            .as_ref()
-            .and_then(|problem| problem["message"].as_str());
-        let message = message.unwrap_or(text.trim_end());
-        Err(CliError::Refused(message.to_owned()))
+        let problem = serde_json::from_str::<Value>(&text).unwrap_or_default();
+        let message = problem["message"].as_str().unwrap_or(text.trim_end());
+        Ok(Err(Refusal {
+            code: problem["code"].as_str().map(str::to_owned),
+            message: message.to_owned(),
+        }))
     }
 
     fn failed(&self, error: &dyn Display) -> CliError {

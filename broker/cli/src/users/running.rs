@@ -52,12 +52,8 @@ pub(super) fn users(
             });
             let broker = Broker::of(broker, environment)?;
             let path = format!("{PATH}/users");
-            match broker.request("POST", &path, &user.to_string()) {
-                Err(CliError::Refused(why)) if why.starts_with("the user already exists") => {
-                    Err(refused(USER_EXISTS))
-                }
-                reply => reply.map(drop),
-            }
+            let is_new = broker.create(&path, &user.to_string())?;
+            is_new.then_some(()).ok_or_else(|| refused(USER_EXISTS))
         }
         UsersCommand::Delete {
             name,
