@@ -12,6 +12,14 @@ use crate::{access, cluster, cores, logging, telemetry, transports};
 /// Lists problems with the CPUs, addresses, files and zones that only startup uses. `started` holds
 /// the running broker's values, so that its own ports do not count as busy.
 pub(crate) fn check(config: &Config, started: &[Effective]) -> Vec<String> {
+    let mut problems = check_without_access(config, started);
+    let files = access::check_files(config).err();
+    problems.extend(files.map(|problem| format!("{problem:#}")));
+    problems
+}
+
+/// Like [`check`], without the ACL and ban files, which can be large.
+pub(crate) fn check_without_access(config: &Config, started: &[Effective]) -> Vec<String> {
     // Each key may reuse only its own port.
     let held = |key: &str| {
         let value = started.iter().find(|value| value.path == key)?;
@@ -37,7 +45,6 @@ pub(crate) fn check(config: &Config, started: &[Effective]) -> Vec<String> {
             check_bindable("api.bind", it, held("api.bind"))
         }),
         transports::check_api_and_cluster(config),
-        access::check_files(config),
     ];
     let problems = checks.into_iter().filter_map(Result::err);
     problems.map(|problem| format!("{problem:#}")).collect()

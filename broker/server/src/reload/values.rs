@@ -22,7 +22,7 @@ use super::layers::{Layers, STANDALONE};
 use super::{Reload, Report, Reread, changes, drop_in_background, protection};
 use crate::listeners::plans;
 use crate::transports::transports;
-use crate::{environment, logging, start_check};
+use crate::{access, environment, logging, start_check};
 
 /// The keys that the previous release does not know, with the feature level from which a cluster replicates them.
 const NEW_KEYS: [(&str, FeatureLevel); 5] = [
@@ -69,6 +69,7 @@ struct NextStart {
     file: Option<PathBuf>,
     started: Vec<Effective>,
     written: FileSnapshot,
+    config: Config,
 }
 
 impl Reload {
@@ -433,9 +434,9 @@ impl Reload {
         let load = spawn_blocking(move || {
             let loaded =
                 broker_config::load_incremental(&written, &changes, environment(), &config);
-            (loaded, written, changes)
+            (loaded, written, changes, config)
         });
-        let (loaded, written, changes) = load.await?;
+        let (loaded, written, changes, config) = load.await?;
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::check_not_overridden(request, &loaded.values)?;
         self.check_feature_level(&loaded.config)?;
@@ -448,6 +449,7 @@ impl Reload {
             file: self.file.clone(),
             started: self.started.clone(),
             written,
+            config,
         };
         let check = spawn_blocking(move || {
             let pending_edits = next_start.check(&former, &changes, &loaded)?;
@@ -476,23 +478,31 @@ impl NextStart {
         // Usually the file is unchanged, and nothing needs to be loaded again.
         if file.as_ref().ok() != Some(written) {
             let before = file.as_ref().map_err(LoadError::clone);
-            match before.and_then(|file| load(file, former).map(|_| file)) {
-                Ok(file) => {
+            match before.and_then(|file| load(file, former).map(|it| (file, it))) {
+                Ok((file, before)) => {
                     let after = load(file, changes)
                         .map_err(|error| anyhow!("the broker could not start again: {error}"))?;
                     pending_edits = changes::pending_edits(&loaded.values, &after.values);
-                    (written, edited) = (file, Some(after));
+                    (written, edited) = (file, Some([before.config, after.config]));
                 }
                 // The file is broken, so check against its last loaded version.
                 Err(error) => pending_edits = Some(changes::describe_file_error(&error)),
             }
         }
-        let after = edited.as_ref().unwrap_or(loaded);
-        let mut found = start_check::check(&after.config, &self.started);
+        let [before, after] = edited
+            .as_ref()
+            .map_or([&self.config, &loaded.config], <[Config; 2]>::each_ref);
+        // With the same access settings, no problem in the ACL and ban files can be new.
+        let check = if access::is_equivalent(before, after) {
+            start_check::check_without_access
+        } else {
+            start_check::check
+        };
+        let mut found = check(after, &self.started);
         if !found.is_empty()
             && let Ok(before) = load(written, former)
         {
-            let known = start_check::check(&before.config, &self.started);
+            let known = check(&before.config, &self.started);
             found.retain(|problem| !known.contains(problem));
         }
         match found.first() {
