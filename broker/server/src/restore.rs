@@ -120,7 +120,7 @@ fn write_changes(config: &Config, present: &Changes, new: &Changes) -> io::Resul
         at: format!("{:.0}", Timestamp::now()),
         ..ConfigChange::default()
     };
-    NodeHistory::read(data_dir, &before).record(&change, &config.node.name, &after)
+    NodeHistory::record(data_dir, &change, &config.node.name, [&before, &after])
 }
 
 /// What a restore does to the settings, and the configuration after it; or why that is invalid.

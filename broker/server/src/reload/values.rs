@@ -217,11 +217,14 @@ impl Reload {
         if request.is_dry_run {
             return self.dry_run(request).await;
         }
-        let (layers, history) = self.plan_node_change(self.read_changes()?, request)?;
+        let layers = self.layers_of(self.read_changes()?);
+        let before = layers.own.clone();
+        let layers = self.plan_node_change(layers, request)?;
         let report = self
             .store_and_apply(layers.merged(), request, is_explicit, control)
             .await?;
-        if let Err(error) = history.record(request, &self.config.node.name, &layers.own) {
+        let (node, own) = (&self.config.node, [&before, &layers.own]);
+        if let Err(error) = NodeHistory::record(node.data_dir.as_ref(), request, &node.name, own) {
             warn!(code = "config_history_not_written", %error, "A configuration change was applied, but could not be written to the history");
         }
         self.update_inherited_alarm(&layers, control);
@@ -231,7 +234,7 @@ impl Reload {
     /// Validates a change of the node's own values without applying it.
     pub(super) async fn dry_run(&self, request: &ConfigChange) -> anyhow::Result<Report> {
         let former = self.read_changes()?;
-        let (layers, _) = self.plan_node_change(former.clone(), request)?;
+        let layers = self.plan_node_change(self.layers_of(former.clone()), request)?;
         self.try_changes(&former, layers.merged(), request).await
     }
 
@@ -241,38 +244,46 @@ impl Reload {
         request: &ConfigChange,
     ) -> anyhow::Result<AccessChain> {
         let former = self.read_changes()?;
-        let (layers, _) = self.plan_node_change(former, request)?;
+        let layers = self.plan_node_change(self.layers_of(former), request)?;
         let loaded = self.load_snapshot(layers.merged()).await?;
         changes::check_not_overridden(request, &loaded.values)?;
         let (config, _) = self.reconcile(loaded.config, &loaded.values)?;
         Ok(self.read_access(&config, Reread::IfChanged).await?.control)
     }
 
-    /// The layers after a change of the node's own values, and the history before it.
+    /// The layers of the stored changes.
+    fn layers_of(&self, stored: Changes) -> Layers {
+        if self.is_standalone {
+            Layers {
+                own: stored,
+                ..Layers::default()
+            }
+        } else {
+            Layers::of_node(stored, self.shared.as_ref())
+        }
+    }
+
+    /// The layers after a change of the node's own values.
     fn plan_node_change(
         &self,
-        former: Changes,
+        mut layers: Layers,
         request: &ConfigChange,
-    ) -> anyhow::Result<(Layers, NodeHistory)> {
-        let mut layers = Layers::default();
-        if self.is_standalone {
-            layers.own = former;
-        } else {
-            layers = Layers::of_node(former, self.shared.as_ref());
-        }
+    ) -> anyhow::Result<Layers> {
         let scope = if request.is_node_only {
             Scope::Node
         } else {
             STANDALONE
         };
-        let history = NodeHistory::read(self.config.node.data_dir.as_ref(), &layers.own);
-        let restored = request.restored_values(&history.state);
-        if let Some(values) = restored.map_err(anyhow::Error::msg)? {
-            layers.check_rollback(&history, request)?;
-            layers.restore_own(changes_of(values, scope));
+        if request.restores.is_some() {
+            let history = NodeHistory::read(self.config.node.data_dir.as_ref(), &layers.own);
+            let restored = request.restored_values(&history.state);
+            if let Some(values) = restored.map_err(anyhow::Error::msg)? {
+                layers.check_rollback(&history, request)?;
+                layers.restore_own(changes_of(values, scope));
+            }
         }
         layers.change_own(request, scope, &self.written)?;
-        Ok((layers, history))
+        Ok(layers)
     }
 
     /// Stores and applies `changes`, which are the result of `request`. Only an explicit change deletes buffers at once.
