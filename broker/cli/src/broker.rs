@@ -498,7 +498,35 @@ pub(crate) fn encoded(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::net::TcpListener;
+
     use super::*;
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the test server needs a thread")]
+    fn an_existing_resource_is_recognized_by_its_error_code() {
+        let create = |body: &'static str| {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let url = format!("http://{}", listener.local_addr().unwrap());
+            thread::spawn(move || {
+                let (socket, _) = listener.accept().unwrap();
+                let lines = BufReader::new(&socket).lines().map_while(Result::ok);
+                lines.take_while(|line| !line.is_empty()).for_each(drop);
+                let head = format!("HTTP/1.1 409 Conflict\r\ncontent-length: {}", body.len());
+                write!(&socket, "{head}\r\n\r\n{body}").unwrap();
+                // Closing with unread input would reset the connection.
+                _ = io::copy(&mut &socket, &mut io::sink());
+            });
+            let key = tempfile::NamedTempFile::new().unwrap();
+            fs::write(key.path(), "name:secret").unwrap();
+            let broker = remote::broker(&url, Some(key.path()), None).unwrap();
+            broker.create("/users", "{}").map_err(CliError::into_reason)
+        };
+        let exists = r#"{"code": "ALREADY_EXISTS", "message": "the name is taken"}"#;
+        assert_eq!(create(exists), Ok(false));
+        let other = r#"{"code": "CONFLICT", "message": "the user already exists"}"#;
+        assert_eq!(create(other), Err("the user already exists".to_owned()));
+    }
 
     #[test]
     fn the_recorded_address_overrides_the_configured_one() {
