@@ -22,7 +22,7 @@ use super::layers::{Layers, STANDALONE};
 use super::{Reload, Report, Reread, changes, drop_in_background, protection};
 use crate::listeners::plans;
 use crate::transports::transports;
-use crate::{environment, logging, start_check};
+use crate::{access, environment, logging, start_check};
 
 /// The keys that the previous release does not know, with the feature level from which a cluster replicates them.
 const NEW_KEYS: [(&str, FeatureLevel); 5] = [
@@ -69,6 +69,7 @@ struct NextStart {
     file: Option<PathBuf>,
     started: Vec<Effective>,
     written: FileSnapshot,
+    config: Config,
 }
 
 impl Reload {
@@ -216,11 +217,14 @@ impl Reload {
         if request.is_dry_run {
             return self.dry_run(request).await;
         }
-        let (layers, history) = self.plan_node_change(self.read_changes()?, request)?;
+        let layers = self.layers_of(self.read_changes()?);
+        let before = layers.own.clone();
+        let layers = self.plan_node_change(layers, request)?;
         let report = self
             .store_and_apply(layers.merged(), request, is_explicit, control)
             .await?;
-        if let Err(error) = history.record(request, &self.config.node.name, &layers.own) {
+        let (node, own) = (&self.config.node, [&before, &layers.own]);
+        if let Err(error) = NodeHistory::record(node.data_dir.as_ref(), request, &node.name, own) {
             warn!(code = "config_history_not_written", %error, "A configuration change was applied, but could not be written to the history");
         }
         self.update_inherited_alarm(&layers, control);
@@ -230,7 +234,7 @@ impl Reload {
     /// Validates a change of the node's own values without applying it.
     pub(super) async fn dry_run(&self, request: &ConfigChange) -> anyhow::Result<Report> {
         let former = self.read_changes()?;
-        let (layers, _) = self.plan_node_change(former.clone(), request)?;
+        let layers = self.plan_node_change(self.layers_of(former.clone()), request)?;
         self.try_changes(&former, layers.merged(), request).await
     }
 
@@ -240,38 +244,46 @@ impl Reload {
         request: &ConfigChange,
     ) -> anyhow::Result<AccessChain> {
         let former = self.read_changes()?;
-        let (layers, _) = self.plan_node_change(former, request)?;
+        let layers = self.plan_node_change(self.layers_of(former), request)?;
         let loaded = self.load_snapshot(layers.merged()).await?;
         changes::check_not_overridden(request, &loaded.values)?;
         let (config, _) = self.reconcile(loaded.config, &loaded.values)?;
         Ok(self.read_access(&config, Reread::IfChanged).await?.control)
     }
 
-    /// The layers after a change of the node's own values, and the history before it.
+    /// The layers of the stored changes.
+    fn layers_of(&self, stored: Changes) -> Layers {
+        if self.is_standalone {
+            Layers {
+                own: stored,
+                ..Layers::default()
+            }
+        } else {
+            Layers::of_node(stored, self.shared.as_ref())
+        }
+    }
+
+    /// The layers after a change of the node's own values.
     fn plan_node_change(
         &self,
-        former: Changes,
+        mut layers: Layers,
         request: &ConfigChange,
-    ) -> anyhow::Result<(Layers, NodeHistory)> {
-        let mut layers = Layers::default();
-        if self.is_standalone {
-            layers.own = former;
-        } else {
-            layers = Layers::of_node(former, self.shared.as_ref());
-        }
+    ) -> anyhow::Result<Layers> {
         let scope = if request.is_node_only {
             Scope::Node
         } else {
             STANDALONE
         };
-        let history = NodeHistory::read(self.config.node.data_dir.as_ref(), &layers.own);
-        let restored = request.restored_values(&history.state);
-        if let Some(values) = restored.map_err(anyhow::Error::msg)? {
-            layers.check_rollback(&history, request)?;
-            layers.restore_own(changes_of(values, scope));
+        if request.restores.is_some() {
+            let history = NodeHistory::read(self.config.node.data_dir.as_ref(), &layers.own);
+            let restored = request.restored_values(&history.state);
+            if let Some(values) = restored.map_err(anyhow::Error::msg)? {
+                layers.check_rollback(&history, request)?;
+                layers.restore_own(changes_of(values, scope));
+            }
         }
         layers.change_own(request, scope, &self.written)?;
-        Ok((layers, history))
+        Ok(layers)
     }
 
     /// Stores and applies `changes`, which are the result of `request`. Only an explicit change deletes buffers at once.
@@ -433,9 +445,9 @@ impl Reload {
         let load = spawn_blocking(move || {
             let loaded =
                 broker_config::load_incremental(&written, &changes, environment(), &config);
-            (loaded, written, changes)
+            (loaded, written, changes, config)
         });
-        let (loaded, written, changes) = load.await?;
+        let (loaded, written, changes, config) = load.await?;
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::check_not_overridden(request, &loaded.values)?;
         self.check_feature_level(&loaded.config)?;
@@ -448,6 +460,7 @@ impl Reload {
             file: self.file.clone(),
             started: self.started.clone(),
             written,
+            config,
         };
         let check = spawn_blocking(move || {
             let pending_edits = next_start.check(&former, &changes, &loaded)?;
@@ -476,23 +489,31 @@ impl NextStart {
         // Usually the file is unchanged, and nothing needs to be loaded again.
         if file.as_ref().ok() != Some(written) {
             let before = file.as_ref().map_err(LoadError::clone);
-            match before.and_then(|file| load(file, former).map(|_| file)) {
-                Ok(file) => {
+            match before.and_then(|file| load(file, former).map(|it| (file, it))) {
+                Ok((file, before)) => {
                     let after = load(file, changes)
                         .map_err(|error| anyhow!("the broker could not start again: {error}"))?;
                     pending_edits = changes::pending_edits(&loaded.values, &after.values);
-                    (written, edited) = (file, Some(after));
+                    (written, edited) = (file, Some([before.config, after.config]));
                 }
                 // The file is broken, so check against its last loaded version.
                 Err(error) => pending_edits = Some(changes::describe_file_error(&error)),
             }
         }
-        let after = edited.as_ref().unwrap_or(loaded);
-        let mut found = start_check::check(&after.config, &self.started);
+        let [before, after] = edited
+            .as_ref()
+            .map_or([&self.config, &loaded.config], <[Config; 2]>::each_ref);
+        // With the same access settings, no problem in the ACL and ban files can be new.
+        let check = if access::is_equivalent(before, after) {
+            start_check::check_without_access
+        } else {
+            start_check::check
+        };
+        let mut found = check(after, &self.started);
         if !found.is_empty()
             && let Ok(before) = load(written, former)
         {
-            let known = start_check::check(&before.config, &self.started);
+            let known = check(&before.config, &self.started);
             found.retain(|problem| !known.contains(problem));
         }
         match found.first() {
