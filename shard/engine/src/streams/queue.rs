@@ -5,6 +5,8 @@
 
 mod backlog;
 mod consumer;
+mod consumers;
+mod filters;
 mod key_order;
 mod retries;
 
@@ -13,12 +15,13 @@ use std::time::Duration;
 
 use store_model::limits::STREAM_PAGE_BYTES_MAX;
 use store_model::{StreamChunk, StreamRecord, StreamScan, StreamSummary};
-use wire_message::{Instant, TopicFilter};
+use wire_message::{Instant, Seed, TopicFilter};
 
-use self::backlog::{Backlog, Load, selects};
+use self::backlog::{Backlog, Load};
 use self::consumer::Consumer;
+use self::consumers::Consumers;
 use self::retries::Retries;
-use super::limits::{HEARTBEAT, LEASE, LOADS_PER_TURN_MAX, PAGE_RECORDS_MAX, RETRIES_MAX};
+use super::limits::{HEARTBEAT, LOADS_PER_TURN_MAX, PAGE_RECORDS_MAX, RETRIES_MAX};
 use super::{Log, Replies, Requester};
 use crate::interface::{Poll, StreamBody, StreamPage};
 use crate::persistence::Persistence;
@@ -28,7 +31,7 @@ use crate::settings::QueueDefinition;
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     backlog: Backlog,
-    consumers: BTreeMap<Requester, Consumer>,
+    consumers: Consumers,
     leases: BTreeMap<u64, Requester>,
     /// Settled messages that must be read before they can be deleted.
     settled: BTreeSet<u64>,
@@ -55,15 +58,6 @@ struct Transfer {
     send_at: Instant,
 }
 
-/// A consumer with room, during one dispatch.
-struct Candidate<'a> {
-    id: Requester,
-    filter: &'a TopicFilter,
-    /// Later messages would overtake some that have not been read.
-    cursor: u64,
-    room: usize,
-}
-
 impl Queue {
     pub(super) fn new(dispatch_at: Instant) -> Self {
         Self {
@@ -86,10 +80,9 @@ impl Queue {
 
     /// Forgets all messages, and keeps the consumers.
     pub(super) fn clear(&mut self) {
-        self.consumers = core::mem::replace(self, Self::new(self.dispatch_at)).consumers;
-        for consumer in self.consumers.values() {
-            self.backlog.add_filter(&consumer.filter);
-        }
+        let former = core::mem::replace(self, Self::new(self.dispatch_at));
+        (self.consumers, self.backlog) = (former.consumers, former.backlog);
+        self.backlog.clear();
     }
 
     /// Forgets a message that is being deleted.
@@ -133,9 +126,10 @@ impl Queue {
         if poll.id != log.head.id {
             (poll.held, poll.settled, poll.failed) = (Vec::new(), Vec::new(), Vec::new());
         }
-        self.backlog.add_filter(&poll.filter);
-        let known = self.consumers.remove(&from);
-        let mut consumer = known.unwrap_or_else(|| Consumer::new(poll.filter, now));
+        let filters = &mut self.backlog.filters;
+        let known = self.consumers.remove(from, filters);
+        let new = || Consumer::new(filters.insert(poll.filter, Seed(log.head.id)), now);
+        let mut consumer = known.unwrap_or_else(new);
         for offset in poll.settled {
             consumer.mark_answered(offset, now);
             self.settle(offset, log);
@@ -162,7 +156,8 @@ impl Queue {
             (consumer.sequence, consumer.seen_at) = (sequence, now);
             consumer.credit = Some(poll.credit.min(PAGE_RECORDS_MAX));
         }
-        self.consumers.insert(from, consumer);
+        self.consumers
+            .insert(from, consumer, &mut self.backlog.filters);
     }
 
     fn lease(&mut self, to: Requester, offset: u64) {
@@ -178,7 +173,7 @@ impl Queue {
     }
 
     pub(super) fn leave(&mut self, from: Requester, log: &mut Log) {
-        if let Some(consumer) = self.consumers.remove(&from) {
+        if let Some(consumer) = self.consumers.remove(from, &mut self.backlog.filters) {
             self.take_back(from, consumer.held, log);
         }
     }
@@ -198,22 +193,10 @@ impl Queue {
 
     /// Takes back the deliveries that have timed out, and those of consumers whose shards are silent.
     pub(super) fn expire(&mut self, ack_timeout: Duration, now: Instant, log: &mut Log) {
-        let mut lost = Vec::new();
-        self.consumers.retain(|from, consumer| {
-            let is_alive = now.since(consumer.seen_at) < LEASE;
-            let offsets = if is_alive {
-                consumer.take_expired(ack_timeout, now)
-            } else {
-                core::mem::take(&mut consumer.held)
-            };
-            lost.extend((!offsets.is_empty()).then_some((*from, offsets)));
-            is_alive
-        });
-        for (from, offsets) in lost {
+        let filters = &mut self.backlog.filters;
+        for (from, offsets) in self.consumers.expire(ack_timeout, now, filters) {
             self.take_back(from, offsets, log);
         }
-        self.backlog
-            .retain_filters(&self.consumers.values().map(|it| &it.filter).collect());
     }
 
     /// Stores the counts of failed deliveries. Removes and returns the messages for the dead-letter topic.
@@ -244,12 +227,13 @@ impl Queue {
                 self.exhausted.insert(record.offset);
             } else {
                 log.head.redeliveries += 1;
-                let mut all = self.consumers.iter();
-                let other = all.find(|(id, it)| {
-                    **id != from && !it.is_stalled() && selects(&it.filter, &record)
-                });
-                self.retries
-                    .insert(&record, (from, other.map(|(id, _)| *id)), settings, now);
+                let scratch = &mut Vec::new();
+                let keys = self
+                    .backlog
+                    .filters
+                    .matching(record.message.topic(), scratch);
+                let other = self.consumers.first_responsive(keys, from);
+                self.retries.insert(&record, (from, other), settings, now);
             }
             log.replace(record, store);
         }
@@ -311,7 +295,7 @@ impl Queue {
     ) {
         self.backlog.set_ordered(settings.is_ordered);
         let is_responsive =
-            |id: Requester| self.consumers.get(&id).is_some_and(|it| !it.is_stalled());
+            |id: Requester| self.consumers.find(id).is_some_and(|it| !it.is_stalled());
         while let Some(offset) = self.retries.next_due(now, is_responsive) {
             self.backlog.release(offset);
         }
@@ -320,9 +304,11 @@ impl Queue {
         } else {
             settings.prefetch.into()
         };
+        self.consumers
+            .set_prefetch(prefetch, &mut self.backlog.filters);
         for turn in 0.. {
-            self.dispatch(prefetch, log.head.id, replies);
-            self.uncached = self.loads(prefetch, end);
+            self.dispatch(log.head.id, replies);
+            self.uncached = self.loads(end);
             let cached = self.uncached.iter().find_map(|load| {
                 let chunk = log.cached(stored_range(load, log), None, PAGE_RECORDS_MAX)?;
                 Some((load.range.start, chunk))
@@ -335,7 +321,7 @@ impl Queue {
     }
 
     /// The reads that outcomes and consumers with room wait for.
-    fn loads(&self, prefetch: usize, end: u64) -> Vec<Load> {
+    fn loads(&self, end: u64) -> Vec<Load> {
         let backlog = &self.backlog;
         let is_uncached = |offset: &u64| backlog.cached(*offset).is_none();
         let exhausted = self.exhausted.iter().copied().take(PAGE_RECORDS_MAX);
@@ -347,16 +333,11 @@ impl Queue {
                 .filter(|it| is_uncached(&it.range.start)),
         ];
         let mut loads: Vec<_> = outcomes.into_iter().flatten().collect();
-        let filters: BTreeSet<_> = self
-            .candidates(prefetch)
-            .iter()
-            .map(|it| it.filter)
-            .collect();
-        if !filters.is_empty() {
+        if backlog.filters.is_any_waiting() {
             loads.extend(backlog.reloads(end).into_iter().flatten());
         }
         if self.retries.len() + self.exhausted.len() < RETRIES_MAX {
-            loads.extend(filters.iter().filter_map(|it| backlog.scan(it, end)));
+            loads.extend(backlog.scans(end));
         }
         loads
     }
@@ -370,6 +351,9 @@ impl Queue {
         let mut loads = core::mem::take(&mut self.uncached);
         let mut load = loads.swap_remove(self.reads.checked_rem(loads.len())?);
         self.reads += 1;
+        if let Some(filter) = &load.filter {
+            self.backlog.filters.end_turn(filter);
+        }
         load.filter.take_if(|it| it == own);
         let scan = StreamScan::Records {
             since: None,
@@ -412,84 +396,57 @@ impl Queue {
         self.backlog.fill(&range, filter, chunk.records);
     }
 
-    /// The consumers with room. A stalled one gets messages only if all with its filter have stalled.
-    fn candidates(&self, prefetch: usize) -> Vec<Candidate<'_>> {
-        let mut served = BTreeSet::new();
-        if self.consumers.values().any(Consumer::is_stalled) {
-            served.extend(
-                self.consumers
-                    .values()
-                    .filter(|it| !it.is_stalled())
-                    .map(|it| &it.filter),
-            );
-        }
-        self.consumers
-            .iter()
-            .filter(|(_, it)| {
-                it.room(prefetch) > 0 && !(it.is_stalled() && served.contains(&it.filter))
-            })
-            .map(|(id, it)| Candidate {
-                id: *id,
-                filter: &it.filter,
-                cursor: self.backlog.cursor(&it.filter),
-                room: it.room(prefetch),
-            })
-            .collect()
-    }
-
-    fn dispatch(&mut self, prefetch: usize, id: u64, replies: &mut Replies) {
-        if self.backlog.ready().next().is_none() {
-            return;
-        }
-        for (to, (records, _)) in self.assign(prefetch) {
+    fn dispatch(&mut self, id: u64, replies: &mut Replies) {
+        for (to, (records, _)) in self.assign() {
             for record in &records {
                 self.lease(to, record.offset);
             }
-            let consumer = self.consumers.get_mut(&to).expect("it was a candidate");
-            consumer.credit = None;
-            consumer.held.extend(records.iter().map(|it| it.offset));
+            let sequence = self.consumers.update(to, &mut self.backlog.filters, |it| {
+                it.credit = None;
+                it.held.extend(records.iter().map(|record| record.offset));
+                it.sequence
+            });
             let page = StreamPage {
                 id,
                 records,
                 ..StreamPage::default()
             };
-            replies.push((to, consumer.sequence, StreamBody::Page(page)));
+            replies.push((to, sequence, StreamBody::Page(page)));
         }
     }
 
     /// The next messages of each consumer in round-robin order, with their size.
-    fn assign(&mut self, prefetch: usize) -> BTreeMap<Requester, (Vec<StreamRecord>, u64)> {
-        let (mut candidates, mut last) = (self.candidates(prefetch), self.last);
+    fn assign(&mut self) -> BTreeMap<Requester, (Vec<StreamRecord>, u64)> {
         let mut pages = BTreeMap::<_, (Vec<_>, u64)>::new();
-        for record in self.backlog.ready() {
-            if candidates.is_empty() {
-                break;
-            }
+        let (mut first, scratch) = (0, &mut Vec::new());
+        while self.backlog.filters.is_any_waiting()
+            && let Some(record) = self.backlog.next_ready(first)
+        {
+            first = record.offset + 1;
+            let filters = &self.backlog.filters;
+            // A message beyond the cursor would overtake some that have not been read.
+            let keys = filters.matching(record.message.topic(), scratch);
+            let keys = keys.filter(|it| record.offset < filters.cursor(*it));
             let avoided = self.retries.avoided(record.offset);
-            let takes = |it: &Candidate<'_>| {
-                Some(it.id) != avoided && record.offset < it.cursor && selects(it.filter, record)
-            };
-            let turn = candidates.partition_point(|it| Some(it.id) <= last);
-            let mut positions = (turn..candidates.len()).chain(0..turn);
-            let Some(position) = positions.find(|it| takes(&candidates[*it])) else {
+            let Some(id) = self.consumers.next_candidate(keys, self.last, avoided) else {
                 continue;
             };
-            let Candidate { id, room, .. } = candidates[position];
             let (records, bytes) = pages.entry(id).or_default();
             records.push(record.clone());
             *bytes += record.size_bytes();
-            last = Some(id);
-            if records.len() == room || *bytes >= STREAM_PAGE_BYTES_MAX {
-                candidates.remove(position);
+            self.last = Some(id);
+            if records.len() == self.consumers.room(id) || *bytes >= STREAM_PAGE_BYTES_MAX {
+                let filters = &mut self.backlog.filters;
+                self.consumers.update(id, filters, |it| it.credit = None);
             }
         }
-        self.last = last;
         pages
     }
 
     /// Asserts what holds between turns.
     pub(super) fn check_invariants(&self) {
         self.backlog.check_invariants();
+        self.consumers.check_invariants(&self.backlog.filters);
         let mut taken = BTreeSet::new();
         let delivered = self.leases.keys().chain(self.failed.keys());
         for offset in delivered.chain(&self.settled).chain(&self.exhausted) {
@@ -512,7 +469,7 @@ impl Queue {
         for (offset, to) in &self.leases {
             assert!(
                 self.consumers
-                    .get(to)
+                    .find(*to)
                     .is_some_and(|it| it.held.contains(offset)),
                 "a lease ends with its consumer"
             );

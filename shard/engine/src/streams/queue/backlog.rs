@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use store_model::{StreamRecord, StreamSummary};
 use wire_message::TopicFilter;
 
+use super::filters::{FilterKey, Filters};
 use super::key_order::KeyOrder;
 use crate::streams::limits::{CACHE_BYTES_MAX, CACHE_RECORDS_MAX, PAGE_RECORDS_MAX};
 
@@ -22,7 +23,7 @@ pub(super) struct Backlog {
     /// Messages that became available while they were not in the cache.
     wanted: BTreeSet<u64>,
     reserved: BTreeSet<u64>,
-    cursors: BTreeMap<TopicFilter, u64>,
+    pub(super) filters: Filters,
     order: Option<KeyOrder>,
 }
 
@@ -40,33 +41,23 @@ impl Backlog {
         if self.order.is_some() != is_ordered {
             self.order = is_ordered.then(KeyOrder::default);
             self.ready.clear();
-            for cursor in self.cursors.values_mut() {
-                *cursor = 0;
-            }
+            self.filters.rewind();
         }
     }
 
-    pub(super) fn add_filter(&mut self, filter: &TopicFilter) {
-        if !self.cursors.contains_key(filter) {
-            self.cursors.insert(filter.clone(), 0);
-        }
-    }
-
-    pub(super) fn retain_filters(&mut self, used: &BTreeSet<&TopicFilter>) {
-        self.cursors.retain(|filter, _| used.contains(filter));
-    }
-
-    pub(super) fn cursor(&self, filter: &TopicFilter) -> u64 {
-        self.cursors.get(filter).copied().unwrap_or(0)
+    /// Forgets all messages, and keeps the filters.
+    pub(super) fn clear(&mut self) {
+        self.filters = core::mem::take(self).filters;
+        self.filters.rewind();
     }
 
     pub(super) fn cached(&self, offset: u64) -> Option<&StreamRecord> {
         self.cache.get(&offset)
     }
 
-    /// The available messages in the cache, oldest first.
-    pub(super) fn ready(&self) -> impl Iterator<Item = &StreamRecord> {
-        self.ready.iter().filter_map(|it| self.cache.get(it))
+    /// The oldest available message in the cache from an offset on.
+    pub(super) fn next_ready(&self, first: u64) -> Option<&StreamRecord> {
+        self.ready.range(first..).find_map(|it| self.cache.get(it))
     }
 
     pub(super) fn count_failure(&mut self, offset: u64) -> Option<StreamRecord> {
@@ -95,8 +86,9 @@ impl Backlog {
             self.wanted.insert(offset);
             return;
         };
+        let (topic, scratch) = (record.message.topic(), &mut Vec::new());
         if self.order.as_ref().is_none_or(|it| it.is_first(record))
-            && self.cursors.keys().any(|it| selects(it, record))
+            && self.filters.matching(topic, scratch).next().is_some()
         {
             self.ready.insert(offset);
         }
@@ -161,15 +153,21 @@ impl Backlog {
         ]
     }
 
-    /// The read that finds more messages for a filter.
-    pub(super) fn scan(&self, filter: &TopicFilter, end: u64) -> Option<Load> {
-        let (cursor, order) = (self.cursor(filter), self.order.as_ref());
-        let known = order.map_or(end, KeyOrder::scanned);
+    /// The next reads that find more messages for the waiting filters.
+    pub(super) fn scans(&self, end: u64) -> impl Iterator<Item = Load> {
+        let known = self.order.as_ref().map_or(end, KeyOrder::scanned);
+        let keys = self.filters.next_readers(known).into_iter();
+        keys.filter_map(move |it| self.scan(it, known, end))
+    }
+
+    /// The order of the messages is known below `known`.
+    fn scan(&self, key: FilterKey, known: u64, end: u64) -> Option<Load> {
+        let (cursor, order) = (self.filters.cursor(key), self.order.as_ref());
         if cursor < known {
             return Some(Load {
                 range: cursor..known,
-                filter: Some(filter.clone()),
-                count: cache_share(self.cursors.len()),
+                filter: Some(self.filters.filter(key).clone()),
+                count: cache_share(self.filters.len()),
             });
         }
         (known < end && order?.has_room()).then(|| Load::all(known..end))
@@ -194,10 +192,13 @@ impl Backlog {
             self.wanted.remove(&offset);
             self.offer(offset);
         }
-        for (own, cursor) in &mut self.cursors {
-            if range.contains(cursor) && filter.is_none_or(|it| it == own) {
-                *cursor = range.end;
-            }
+        let Some(filter) = filter else {
+            return self.filters.advance(range);
+        };
+        if let Some(key) = self.filters.find(filter)
+            && range.contains(&self.filters.cursor(key))
+        {
+            self.filters.set_cursor(key, range.end);
         }
     }
 
@@ -225,9 +226,13 @@ impl Backlog {
             }
         }
         evicted.retain(|offset, _| self.ready.remove(offset) && !is_retried(*offset));
-        for (filter, cursor) in &mut self.cursors {
-            let first = evicted.range(..*cursor).find(|(_, it)| selects(filter, it));
-            *cursor = first.map_or(*cursor, |(offset, _)| *offset);
+        let scratch = &mut Vec::new();
+        for (offset, record) in evicted {
+            for key in self.filters.matching(record.message.topic(), scratch) {
+                if offset < self.filters.cursor(key) {
+                    self.filters.set_cursor(key, offset);
+                }
+            }
         }
     }
 
@@ -262,10 +267,6 @@ impl Load {
             count: cache_share(1),
         }
     }
-}
-
-pub(super) fn selects(filter: &TopicFilter, record: &StreamRecord) -> bool {
-    filter.as_ref().matches(record.message.topic())
 }
 
 /// How many messages to read ahead at one of several places, so that they do not evict each other.

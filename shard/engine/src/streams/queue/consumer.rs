@@ -3,11 +3,13 @@
 use core::mem;
 use std::time::Duration;
 
-use wire_message::{Instant, TopicFilter};
+use wire_message::Instant;
+
+use super::filters::FilterKey;
 
 #[derive(Debug)]
 pub(super) struct Consumer {
-    pub(super) filter: TopicFilter,
+    pub(super) filter: FilterKey,
     pub(super) sequence: u64,
     /// `None` once the request with this sequence number has been answered.
     pub(super) credit: Option<usize>,
@@ -23,7 +25,7 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
-    pub(super) const fn new(filter: TopicFilter, now: Instant) -> Self {
+    pub(super) const fn new(filter: FilterKey, now: Instant) -> Self {
         Self {
             filter,
             sequence: 0,
