@@ -14,7 +14,7 @@ use wire_message::{FilterRef, Instant, Message, TopicRef};
 pub use self::branches::{Branch, BranchQuery, Branches};
 use self::by_topic::ByTopic;
 use self::expiring::Expiring;
-use self::seek::Next;
+use self::seek::{Next, Seeker};
 
 /// Bounds of a shard's retained messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -238,6 +238,7 @@ impl Retained {
         }
         let visits_max = limit.saturating_mul(VISITS_PER_MESSAGE).max(1);
         let (mut left, mut visits) = (limit, visits_max);
+        let mut seeker = Seeker::default();
         let is_last = 'seek: loop {
             let start = match &cursor.0 {
                 Position::After(text) => Bound::Excluded(text.as_bytes()),
@@ -245,7 +246,8 @@ impl Retained {
                 Position::Start => Bound::Unbounded,
             };
             let mut last = None;
-            for ByTopic(message) in self.messages.range::<[u8], _>((start, Bound::Unbounded)) {
+            let mut entries = self.messages.range::<[u8], _>((start, Bound::Unbounded));
+            while let Some(ByTopic(message)) = entries.next() {
                 if left == 0 || visits == 0 {
                     break;
                 }
@@ -259,7 +261,8 @@ impl Retained {
                     }
                     continue;
                 }
-                match seek::next_candidate(filter.as_str(), topic.as_str()) {
+                let ahead = |count| Some(entries.clone().nth(count)?.0.topic_bytes());
+                match seeker.after_miss(filter.as_str(), topic.as_str(), ahead) {
                     Next::End => break 'seek true,
                     Next::Following => {}
                     Next::From(text) => {
