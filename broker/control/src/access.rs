@@ -17,11 +17,11 @@ pub use self::chain::AccessChain;
 pub use self::denials::DenialEvent;
 pub(crate) use self::denials::{Denials, deciding_rule};
 pub use self::dry_run::LoginOutcome;
+pub(crate) use self::dynamic::{Affected, ChangeLogId, Cursor, LwwMap, RemoteChanges};
 pub use self::dynamic::{
     Ban, BanError, BanStore, DynamicAccess, JoinGate, OnExisting, RuleStore, RuleTexts,
     RulesChange, RulesDifference, RulesError, Secret, UserChange, UserStore,
 };
-pub(crate) use self::dynamic::{ChangeLogId, Cursor, LwwMap, RemoteChanges};
 pub use self::dynamic::{TenantError, TenantRecord, TenantState, TenantStore, TenantUsage};
 pub(crate) use self::hooks::is_unmatched;
 pub use self::hooks::{AccessHooks, Decision, HookOutcome};

@@ -19,14 +19,16 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use broker_access::DynamicAcl;
 use broker_config::TenantsConfig;
 use ring::pbkdf2;
 use shard_engine::Access;
-use wire_message::{ClientId, Seed};
+use wire_message::Seed;
 
 use crate::files::write_private;
 use crate::rng::random_bytes;
 
+pub(crate) use changed_names::Affected;
 pub(crate) use lww_map::{ChangeLogId, Cursor, LwwMap, RemoteChanges};
 
 pub use bans::{Ban, BanError, BanStore};
@@ -102,9 +104,17 @@ impl DynamicAccess {
         self.gate.wrap(self.bans.wrap(rest))
     }
 
-    /// Takes some of the names whose bans or rules have changed since the last call.
-    pub(crate) fn take_changed_names(&self) -> Vec<ClientId> {
-        [self.bans.changed.take(), self.rules.changed.take()].concat()
+    /// The current rules, and the clients that bans and rules have affected since the last call.
+    ///
+    /// Call it before [`Self::wrap`], so that the policy has the bans of those clients.
+    pub(crate) fn take_changes(&self) -> (DynamicAcl, Affected) {
+        let by_bans = self.bans.changed.take();
+        let (acl, by_rules) = self.rules.take_changes();
+        let affected = Affected {
+            names: [by_bans.names, by_rules.names].concat(),
+            has_others: by_bans.has_others || by_rules.has_others,
+        };
+        (acl, affected)
     }
 
     /// The replicated maps. The index identifies a map in the replication protocol, and two nodes replicate those that both have.

@@ -25,7 +25,7 @@ use self::stored_rules::RuleLoader;
 use super::mailbox::Mailboxes;
 use super::packet_trace::{TraceEvents, TraceSubscribers};
 use super::snapshot::ShardMetrics;
-use crate::access::{AccessChain, AuthWorkers, AuthzJob, Denials, ExternalAuthorizer};
+use crate::access::{AccessChain, Affected, AuthWorkers, AuthzJob, Denials, ExternalAuthorizer};
 
 pub(crate) use reports::Reports;
 
@@ -39,7 +39,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 const REQUESTS_MAX: usize = 64;
 
 enum Request {
-    Access(Arc<dyn Access>, AccessChain, Arc<[ClientId]>),
+    Access(Arc<dyn Access>, AccessChain, Affected),
     Count(Vec<TopicFilter>),
     Effects(ShardId, RuleEffects, oneshot::Sender<AdminReply>),
     Query(ShardId, AdminQuery, oneshot::Sender<AdminReply>),
@@ -119,9 +119,9 @@ impl DispatcherHandle {
         &self,
         access: Arc<dyn Access>,
         access_chain: AccessChain,
-        first: Arc<[ClientId]>,
+        affected: Affected,
     ) {
-        self.send_and_wait(Request::Access(access, access_chain, first))
+        self.send_and_wait(Request::Access(access, access_chain, affected))
             .await;
     }
 
@@ -237,12 +237,9 @@ impl Dispatcher {
             };
             tokio::select! {
                 request = inbox.recv() => match request {
-                    Some(Request::Access(access, access_chain, first)) => {
+                    Some(Request::Access(access, access_chain, affected)) => {
                         self.auth.set_access_chain(access_chain);
-                        self.broadcast(|| ControlInput::Access(Arc::clone(&access))).await;
-                        if !first.is_empty() {
-                            self.broadcast(|| ControlInput::Recheck(Arc::clone(&first))).await;
-                        }
+                        self.install_access(access, affected).await;
                     }
                     Some(Request::MemoryPressure(pressure)) => {
                         self.broadcast(|| ControlInput::MemoryPressure(pressure)).await;
@@ -309,6 +306,20 @@ impl Dispatcher {
         });
         let id = self.report_id;
         self.broadcast(|| ControlInput::Report(id)).await;
+    }
+
+    async fn install_access(&mut self, access: Arc<dyn Access>, affected: Affected) {
+        let names: Arc<[ClientId]> = affected.names.into();
+        if !affected.has_others {
+            let input = || ControlInput::ClientAccess(Arc::clone(&access), Arc::clone(&names));
+            return self.broadcast(input).await;
+        }
+        self.broadcast(|| ControlInput::Access(Arc::clone(&access)))
+            .await;
+        if !names.is_empty() {
+            self.broadcast(|| ControlInput::Recheck(Arc::clone(&names)))
+                .await;
+        }
     }
 
     async fn broadcast(&mut self, input: impl Fn() -> ControlInput) {

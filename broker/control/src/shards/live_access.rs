@@ -56,8 +56,11 @@ impl LiveAccess {
         let mut active = self.active.lock().await;
         chain.hooks = active.chain.hooks.take();
         let (old, new) = (Arc::clone(&active.chain.chain), Arc::clone(&chain.chain));
+        let is_same = before.is_none()
+            && active.before.is_none()
+            && Arc::ptr_eq(&active.chain.policy, &chain.policy);
         *active = ActiveChain { before, chain };
-        self.install(&active).await;
+        self.install(&active, !is_same).await;
         drop(active);
         let users = Arc::clone(&self.dynamic.users);
         let revoke = move || users.revocations.add(old.users_revoked_by(&new));
@@ -73,11 +76,12 @@ impl LiveAccess {
     }
 
     /// Adds the dynamic rules, hooks, bans and join gate to the configured policy, and installs it on the shards.
-    async fn install(&self, ActiveChain { before, chain }: &ActiveChain) {
-        // Taken first, so that the snapshots contain the changes of these names.
-        let changed = self.dynamic.take_changed_names().into();
-        let rules = &self.dynamic.rules;
-        let policy = Arc::new(chain.policy.with_dynamic_acl(rules.dynamic_acl()));
+    ///
+    /// All clients are rechecked if `is_reconfigured`, and otherwise those that the changed bans and rules can affect.
+    async fn install(&self, ActiveChain { before, chain }: &ActiveChain, is_reconfigured: bool) {
+        let (dynamic_acl, mut affected) = self.dynamic.take_changes();
+        affected.has_others |= is_reconfigured;
+        let policy = Arc::new(chain.policy.with_dynamic_acl(dynamic_acl));
         let chain = AccessChain {
             policy: Arc::clone(&policy),
             ..chain.clone()
@@ -90,14 +94,14 @@ impl LiveAccess {
             None => policy,
         };
         let access = self.dynamic.wrap(chain.with_hooks(access));
-        self.dispatcher.change_access(access, chain, changed).await;
+        self.dispatcher.change_access(access, chain, affected).await;
     }
 
     /// See [`crate::BrokerHandle::set_access_hooks`].
     pub(crate) async fn set_access_hooks(&self, hooks: Arc<dyn AccessHooks>) {
         let mut active = self.active.lock().await;
         let previous = active.chain.hooks.replace(hooks);
-        self.install(&active).await;
+        self.install(&active, true).await;
         let mut both = previous.iter().chain(&active.chain.hooks);
         if both.any(|hooks| hooks.authorizes()) {
             // An unresponsive shard clears its cache later.
@@ -108,7 +112,7 @@ impl LiveAccess {
     /// Installs the current dynamic bans and rules on the shards.
     pub(crate) async fn apply_dynamic(&self) {
         let active = self.active.lock().await;
-        self.install(&active).await;
+        self.install(&active, false).await;
     }
 
     /// Merges another node's changes, which are in effect on return. See [`DynamicAccess::merge`].

@@ -82,7 +82,8 @@ impl Engine {
             ControlInput::RuleEffects(id, effects) => {
                 self.apply_effects(id, effects, now, out);
             }
-            ControlInput::Recheck(clients) => self.recheck_first(&clients, now, out),
+            ControlInput::Recheck(ids) => self.recheck_clients(&ids, None, now, out),
+            ControlInput::ClientAccess(it, ids) => self.recheck_clients(&ids, Some(it), now, out),
             ControlInput::LoadedRules(key, it) => self.clients.handle_loaded_rules(key, it, out),
             ControlInput::Rules(set) => self.change_rules(set, out),
             ControlInput::Settings(settings) => self.change_settings(settings, now),

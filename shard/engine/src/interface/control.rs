@@ -35,6 +35,8 @@ pub struct ControlRequestId(pub u64);
 pub enum ControlInput {
     /// Replace the access policy. It also applies to connected clients.
     Access(Arc<dyn Access>),
+    /// Replace the access policy by one that treats only the clients with these IDs differently.
+    ClientAccess(Arc<dyn Access>, Arc<[ClientId]>),
     /// The answer to [`ControlOutput::Authenticate`].
     Authenticated {
         /// The connection.

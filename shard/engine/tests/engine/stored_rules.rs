@@ -1,6 +1,7 @@
 //! Loading a client's stored ACL rules at CONNECT, and changes that race with it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use shard_engine::{
@@ -194,4 +195,117 @@ fn a_named_client_is_rechecked_before_the_pass() {
     );
     install(&mut broker, 0);
     assert_eq!(broker.count(|it| it.client_revoked), 2);
+}
+
+/// A versioned policy that denies everything to one client, and counts the clients that are rechecked.
+#[derive(Debug)]
+struct OneDenied {
+    version: u32,
+    denied: &'static str,
+    rechecks: AtomicUsize,
+}
+
+impl OneDenied {
+    const fn new(version: u32, denied: &'static str) -> Self {
+        Self {
+            version,
+            denied,
+            rechecks: AtomicUsize::new(0),
+        }
+    }
+
+    /// Installs a version for the denied client, and returns the number of rechecks and the reported version.
+    fn install(self, broker: &mut Broker) -> (usize, u32) {
+        let (ids, policy) = ([ClientId::new(self.denied)], Arc::new(self));
+        broker.control_input(
+            0,
+            ControlInput::ClientAccess(Arc::clone(&policy) as _, ids.into()),
+        );
+        broker.advance(Duration::from_millis(100));
+        let Some(ControlOutput::RulesApplied(applied)) = broker.control.pop() else {
+            unreachable!("the shard reports the version");
+        };
+        (policy.rechecks.load(Ordering::Relaxed), applied)
+    }
+}
+
+impl AclRules for OneDenied {
+    fn permit(&self, principal: &Principal<'_>, _: &AclAction<'_>) -> Permission {
+        if principal.client == self.denied {
+            Permission::Deny
+        } else {
+            Permission::Allow
+        }
+    }
+}
+
+impl Access for OneDenied {
+    fn authenticate(&self, _: &Principal<'_>, _: CredentialKind, _: UnixMillis) -> AuthDecision {
+        AuthDecision::Accept
+    }
+
+    fn disconnect_reason(&self, _: &Principal<'_>, _: UnixMillis) -> Option<ReasonCode> {
+        self.rechecks.fetch_add(1, Ordering::Relaxed);
+        None
+    }
+
+    fn permits_all(&self) -> bool {
+        false
+    }
+
+    fn acl_version(&self) -> u64 {
+        self.version.into()
+    }
+
+    fn is_still_valid(&self, version: u64, principal: &Principal<'_>, _: &AclAction<'_>) -> bool {
+        version == self.acl_version() || principal.client != self.denied
+    }
+
+    fn rule_changes(&self) -> Option<&dyn RuleChanges> {
+        Some(self)
+    }
+}
+
+impl RuleChanges for OneDenied {
+    fn version(&self) -> u32 {
+        self.version
+    }
+
+    fn oldest_version(&self) -> u32 {
+        0
+    }
+
+    fn has_stored_rules(&self) -> bool {
+        false
+    }
+
+    fn updated(&self, _: &Principal<'_>) -> Option<StoredRules> {
+        None
+    }
+}
+
+#[test]
+fn a_change_for_one_client_rechecks_no_other_unless_the_policy_was_unversioned() {
+    for (version, rechecks) in [(1, 1), (0, 20)] {
+        let mut broker = Broker::with(settings_with_access(OneDenied::new(version, "")), 1);
+        for number in 0..20 {
+            broker.subscriber(&number.to_string(), "a", Qos::AtMostOnce);
+        }
+        let (count, applied) = OneDenied::new(2, "7").install(&mut broker);
+        // The pass visits the named client again.
+        assert_eq!((count.min(20), applied), (rechecks, 2));
+        assert_eq!(broker.count(|it| it.client_revoked), 1);
+    }
+}
+
+#[test]
+fn a_change_for_one_client_does_not_end_the_pass_of_an_earlier_change() {
+    let mut broker = Broker::with(settings_with_access(OneDenied::new(1, "")), 1);
+    for id in ["other", "named"] {
+        broker.subscriber(id, "a", Qos::AtMostOnce);
+    }
+    let earlier = Arc::new(OneDenied::new(2, "named"));
+    broker.control_input(0, ControlInput::Access(earlier));
+    assert_eq!(OneDenied::new(3, "named").install(&mut broker), (3, 3));
+    assert_eq!(broker.count(|it| it.client_revoked), 1);
 }

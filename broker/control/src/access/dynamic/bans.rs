@@ -467,9 +467,17 @@ impl BanStore {
     fn install(&self, index: BanIndex, changes: Changes) {
         // Freed after the lock is released.
         let _former = core::mem::replace(&mut *write_locked(&self.index), index);
-        let names = changes.values().flatten();
-        let names = names.filter(|it| matches!(it.by, BannedBy::ClientId | BannedBy::Username));
-        self.changed.add(names.map(|it| &*it.who));
+        // Lifting a ban affects no connected client.
+        for ban in changes.values().flatten() {
+            match ban.by {
+                BannedBy::ClientId => self.changed.add_client(&ban.who),
+                BannedBy::Username => self.changed.add_user(&ban.who),
+                BannedBy::Address
+                | BannedBy::ClientIdPattern
+                | BannedBy::Network
+                | BannedBy::UsernamePattern => self.changed.add_all(),
+            }
+        }
         let mut list = write_locked(&self.list);
         for (id, ban) in changes {
             list.set(id, ban);

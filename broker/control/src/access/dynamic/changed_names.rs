@@ -1,4 +1,4 @@
-//! The names whose clients the shards recheck first.
+//! Which clients the changes of bans and rules can affect.
 
 use std::sync::Mutex;
 
@@ -6,22 +6,61 @@ use wire_message::ClientId;
 
 use crate::sync::locked;
 
-/// Maximum number of names per update of the shards. Full: the pass over all sessions finds the other clients.
+/// Maximum number of names per store and update of the shards. Full: a pass over all sessions finds the other clients.
 const NAMES_MAX: usize = 256;
 
-/// The client IDs and user names whose bans or rules have changed. A device's user name is often its client ID too.
+/// The clients that the shards must recheck.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Affected {
+    /// Rechecked at once. User names are among them, since a device's user name is often its client ID too.
+    pub(crate) names: Vec<ClientId>,
+    /// Whether clients with other IDs may be affected too.
+    pub(crate) has_others: bool,
+}
+
+/// What a store's changes have affected since the last update of the shards.
 #[derive(Debug, Default)]
-pub(super) struct ChangedNames(Mutex<Vec<ClientId>>);
+pub(super) struct ChangedNames(Mutex<Affected>);
 
 impl ChangedNames {
-    pub(super) fn add<'a>(&self, names: impl Iterator<Item = &'a str>) {
+    /// Notes a change that affects only the clients with this ID.
+    pub(super) fn add_client(&self, id: &str) {
         let mut known = locked(&self.0);
-        let room = NAMES_MAX - known.len();
-        let names = names.filter(|name| (1..=usize::from(u16::MAX)).contains(&name.len()));
-        known.extend(names.take(room).map(ClientId::new));
+        if known.names.len() < NAMES_MAX && (1..=usize::from(u16::MAX)).contains(&id.len()) {
+            known.names.push(ClientId::new(id));
+        } else {
+            known.has_others = true;
+        }
     }
 
-    pub(super) fn take(&self) -> Vec<ClientId> {
+    /// Notes a change for a user name, by which the shards cannot look sessions up.
+    pub(super) fn add_user(&self, name: &str) {
+        self.add_all();
+        self.add_client(name);
+    }
+
+    /// Notes a change that may affect any client.
+    pub(super) fn add_all(&self) {
+        locked(&self.0).has_others = true;
+    }
+
+    pub(super) fn take(&self) -> Affected {
         core::mem::take(&mut locked(&self.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_does_not_fit_affects_all_clients() {
+        let changed = ChangedNames::default();
+        for (count, has_others) in [(NAMES_MAX + 1, true), (NAMES_MAX, false)] {
+            (0..count).for_each(|it| changed.add_client(&it.to_string()));
+            let affected = changed.take();
+            assert_eq!(affected.names.len(), NAMES_MAX);
+            assert_eq!(affected.has_others, has_others);
+        }
     }
 }

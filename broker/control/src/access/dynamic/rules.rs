@@ -15,7 +15,7 @@ use shard_engine::{LoadedRules, RuleChanges as _, StoredRules};
 
 use self::interner::Interner;
 use self::record::{LIST_RULES_MAX, damaged, key, split_key};
-use super::changed_names::ChangedNames;
+use super::changed_names::{Affected, ChangedNames};
 use super::lww_map::LwwMap;
 use crate::sync::read_locked;
 
@@ -90,7 +90,8 @@ pub struct RuleStore {
     /// The version that all sessions of all shards have.
     applied: Mutex<u32>,
     applied_changed: Condvar,
-    pub(super) changed: ChangedNames,
+    /// Changed and taken under the lock of `acl`.
+    changed: ChangedNames,
 }
 
 impl RuleStore {
@@ -125,6 +126,14 @@ impl RuleStore {
     #[must_use]
     pub fn dynamic_acl(&self) -> DynamicAcl {
         read_locked(&self.acl).clone()
+    }
+
+    /// Like [`Self::dynamic_acl`], with all clients that are affected since the snapshot of the last call.
+    ///
+    /// A client that is named only later would count as checked against this version, and keep its subscriptions.
+    pub(super) fn take_changes(&self) -> (DynamicAcl, Affected) {
+        let acl = read_locked(&self.acl);
+        (acl.clone(), self.changed.take())
     }
 
     /// The rules of one subject, which may be none.

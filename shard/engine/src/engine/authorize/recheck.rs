@@ -1,6 +1,7 @@
 //! Rechecking sessions after a policy change: banned clients are disconnected, denied subscriptions suspended and wills removed.
 //!
-//! New packets are checked against the new policy at once. Sessions are rechecked a few per turn.
+//! New packets are checked against the new policy at once. Sessions are rechecked a few per turn, unless the change names
+//! all the clients that it affects.
 
 mod external;
 mod revoke;
@@ -91,6 +92,25 @@ impl RecheckHandler<'_> {
         let former = self.clients.authorizer.replace(access);
         self.recheck_all(former.acl_version(), now);
         out.control(ControlOutput::Replaced(former));
+    }
+
+    /// Installs a policy that differs only for clients whose IDs the caller knows. Returns the former version.
+    fn replace_for_clients(
+        &mut self,
+        access: Arc<dyn Access>,
+        now: Instant,
+        out: &mut Outputs,
+    ) -> u64 {
+        let since = self.clients.authorizer.policy().acl_version();
+        let is_versioned = since > 0 && access.acl_version() >= since;
+        // An offline session of a tenant may have a will, and cannot be found by its client's own ID.
+        if is_versioned && self.clients.settings.tenant_attribute.is_none() {
+            let former = self.clients.authorizer.replace(access);
+            out.control(ControlOutput::Replaced(former));
+        } else {
+            self.replace_policy(access, now, out);
+        }
+        since
     }
 
     /// Schedules a recheck of all sessions, last checked against policy version `since`.

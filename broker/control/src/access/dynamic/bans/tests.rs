@@ -135,3 +135,21 @@ fn damaged_data_and_unknown_formats_are_refused() {
         assert!(error.to_string().ends_with(message), "{error}");
     }
 }
+
+#[test]
+fn only_a_ban_of_a_client_id_leaves_other_clients_unaffected() {
+    let bans = BanStore::default();
+    for by in BannedBy::ALL {
+        let who = if by == BannedBy::Network {
+            "10.0.0.0/8"
+        } else {
+            "10.0.0.1"
+        };
+        bans.add(vec![ban(by, who, None)], NOW).expect("valid");
+        let affected = bans.changed.take();
+        assert_eq!(affected.has_others, by != BannedBy::ClientId);
+        assert!(affected.has_others || affected.names[0].as_str() == who);
+        assert!(bans.remove(&[(by, who.into())]).expect("removed"));
+        assert!(!bans.changed.take().has_others);
+    }
+}

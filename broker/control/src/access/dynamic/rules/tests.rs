@@ -272,3 +272,22 @@ fn without_a_folder_there_can_be_no_rules() {
             .is_ok_and(|none| none.is_empty())
     );
 }
+
+#[test]
+fn only_the_rules_of_a_client_id_leave_other_clients_unaffected() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let rules = RuleStore::open(folder.path()).expect("a new store opens");
+    for (scope, name) in [
+        (RuleScope::All, ""),
+        (RuleScope::User, "n"),
+        (RuleScope::Client, "n"),
+    ] {
+        let added = set(scope, &[(name, &["a"])], OnExisting::Refuse);
+        for change in [added, RulesChange::Remove(scope, name.into())] {
+            apply(&rules, change).expect("written");
+            let (_, affected) = rules.take_changes();
+            assert_eq!(affected.has_others, scope != RuleScope::Client);
+            assert!(affected.has_others || affected.names[0].as_str() == name);
+        }
+    }
+}

@@ -4,7 +4,7 @@ use core::time::Duration;
 use std::io;
 use std::sync::PoisonError;
 
-use broker_access::{DynamicAcl, ListChange, RuleList};
+use broker_access::{DynamicAcl, ListChange, RuleList, RuleScope};
 use shard_engine::RuleChanges as _;
 use tracing::warn;
 
@@ -245,9 +245,17 @@ impl RuleStore {
         let next = self.make_room()?.changed(changes);
         *write_locked(&self.staged) = next.clone();
         write()?;
+        let mut acl = write_locked(&self.acl);
+        for change in changes {
+            match change.scope {
+                RuleScope::Client => self.changed.add_client(&change.name),
+                RuleScope::User => self.changed.add_user(&change.name),
+                RuleScope::All => self.changed.add_all(),
+            }
+        }
         // Freed after the lock is released.
-        let _former = core::mem::replace(&mut *write_locked(&self.acl), next);
-        self.changed.add(changes.iter().map(|it| &*it.name));
+        let _former = core::mem::replace(&mut *acl, next);
+        drop(acl);
         Ok(())
     }
 

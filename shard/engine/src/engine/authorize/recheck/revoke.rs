@@ -1,13 +1,15 @@
 //! Applying the results of rechecks: suspending subscriptions, revoking wills, and disconnecting banned clients.
 
+use std::sync::Arc;
+
 use wire_message::{ClientId, Instant};
 use wire_mqtt::ReasonCode;
 
 use super::{Entitlement, RecheckAction, RecheckVerdict};
-use crate::access::{NEVER_AUTHORIZED, Permission};
+use crate::access::{Access, NEVER_AUTHORIZED, Permission};
 use crate::clients::TimerId;
 use crate::engine::Engine;
-use crate::interface::{DeniedAction, Outputs};
+use crate::interface::{ControlOutput, DeniedAction, Outputs};
 use crate::key::{ConnectionKey, SessionKey};
 use crate::limits::RECHECKS_PER_TURN_MAX;
 
@@ -26,9 +28,17 @@ impl Engine {
         self.clients.schedule(now, TimerId::Recheck);
     }
 
-    /// Rechecks the sessions of these client IDs, in all tenants, without waiting for the pass to reach them.
-    pub(crate) fn recheck_first(&mut self, ids: &[ClientId], now: Instant, out: &mut Outputs) {
-        let Some(round) = self.recheck.round else {
+    /// Rechecks the sessions of these client IDs at once, in all tenants: ahead of the pass, or for a new policy that
+    /// affects no others.
+    pub(crate) fn recheck_clients(
+        &mut self,
+        ids: &[ClientId],
+        access: Option<Arc<dyn Access>>,
+        now: Instant,
+        out: &mut Outputs,
+    ) {
+        let former = access.map(|it| self.recheck_handler().replace_for_clients(it, now, out));
+        let Some(since) = self.recheck.round.map(|it| it.since).or(former) else {
             return;
         };
         for id in ids {
@@ -36,8 +46,13 @@ impl Engine {
             let in_tenants = clients.find_in_tenants(id.as_str()).map(|it| &it.client);
             let keys = in_tenants.chain([id]).map(|it| clients.find(it.as_str()));
             for key in keys.flatten().collect::<Vec<_>>() {
-                self.recheck_session(key, round.since, now, out);
+                self.recheck_session(key, since, now, out);
             }
+        }
+        // A pass reports this when it ends.
+        let applied = self.clients.authorizer.rules_version();
+        if self.recheck.round.is_none() && applied > 0 {
+            out.control(ControlOutput::RulesApplied(applied));
         }
     }
 
