@@ -34,7 +34,7 @@ use broker_history::{Sample, TimeSeries};
 use shard_engine::{AdminQuery, AdminReply, TraceTarget};
 use store_model::UnixMillis;
 use tokio::sync::{broadcast, oneshot};
-use wire_message::{ShardId, TopicFilter};
+use wire_message::{ShardId, TopicFilter, TopicName};
 
 pub use self::presence::{OfflineSession, Sightings};
 pub use self::removal::{Removal, SessionCounts, Sessions};
@@ -318,6 +318,11 @@ impl BrokerHandle {
     /// Sends a query to one shard. Returns `None` after a second without a reply; the shard may still execute it later.
     pub async fn query_shard(&self, shard: ShardId, query: AdminQuery) -> Option<AdminReply> {
         self.0.dispatcher.query_shard(shard, query).await
+    }
+
+    /// Deletes one page of a shard's retained messages, and returns how many existed. Times out like [`Self::query_shard`].
+    pub async fn delete_retained(&self, shard: ShardId, topics: Vec<TopicName>) -> Option<usize> {
+        self.0.dispatcher.delete_retained(shard, topics).await
     }
 
     /// Invalidates the cached results of external authorization on all nodes. Returns false if a shard did not respond within

@@ -4,6 +4,7 @@
 //! older than the call. Admin queries are forwarded to the shard that they name.
 
 mod reports;
+mod retained;
 mod rules;
 mod stored_rules;
 mod streams;
@@ -19,7 +20,7 @@ use shard_engine::{
 use store_model::{Number, Release};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
-use wire_message::{ClientId, Message, ShardId, TopicFilter};
+use wire_message::{ClientId, Message, ShardId, TopicFilter, TopicName};
 
 use self::stored_rules::RuleLoader;
 use super::mailbox::Mailboxes;
@@ -41,6 +42,7 @@ const REQUESTS_MAX: usize = 64;
 enum Request {
     Access(Arc<dyn Access>, AccessChain, Affected),
     Count(Vec<TopicFilter>),
+    DeleteRetained(ShardId, Vec<TopicName>, oneshot::Sender<AdminReply>),
     Effects(ShardId, RuleEffects, oneshot::Sender<AdminReply>),
     Query(ShardId, AdminQuery, oneshot::Sender<AdminReply>),
     MemoryPressure(MemoryPressure),
@@ -251,6 +253,10 @@ impl Dispatcher {
                     Some(Request::Query(shard, query, caller)) => {
                         let id = self.register_query(caller);
                         self.send(shard, ControlInput::Query { id, query }).await;
+                    }
+                    Some(Request::DeleteRetained(shard, topics, caller)) => {
+                        let id = self.register_query(caller);
+                        self.send(shard, ControlInput::DeleteRetained(id, topics)).await;
                     }
                     Some(Request::Effects(shard, effects, caller)) => {
                         let id = self.register_query(caller);

@@ -15,7 +15,9 @@ use super::Engine;
 use super::cluster::ShardEvent;
 use crate::access::{Grant, Granted, Permission};
 use crate::clients::{API_CLIENT, Authorized, Wait};
-use crate::interface::{AclTrigger, ControlInput, ControlOutput, ControlRequestId, Outputs};
+use crate::interface::{
+    AclTrigger, AdminReply, ControlInput, ControlOutput, ControlRequestId, Outputs,
+};
 use crate::key::ConnectionKey;
 use crate::metrics::Gauges;
 use crate::settings::Settings;
@@ -73,6 +75,11 @@ impl Engine {
                 if let Some(connection) = session.and_then(|session| session.connection) {
                     self.disconnect(connection, reason, now, out);
                 }
+            }
+            ControlInput::DeleteRetained(id, topics) => {
+                let deleted = topics.iter().filter(|it| self.delete_retained(it, now));
+                let reply = AdminReply::Deleted(deleted.count());
+                out.control(ControlOutput::Reply { id, reply });
             }
             ControlInput::MemoryPressure(pressure) => self.clients.set_pressure(pressure),
             ControlInput::Publish(message) => self.publish_for_control(&message, now),

@@ -179,6 +179,8 @@ pub enum AdminReply {
     /// A page of delayed messages by due time. Fewer than [`crate::limits::ADMIN_ROWS_MAX`] means that it is the
     /// last.
     Delayed(Vec<DelayedView>),
+    /// How many of the retained messages existed on this shard.
+    Deleted(usize),
     /// Whether the target existed on this shard.
     Done(bool),
     /// The newest first, each with its client if the session is found; and the sampled drops.

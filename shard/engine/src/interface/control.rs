@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use shard_rules::{PendingVerdict, Verdict};
 use store_model::{Number, Release};
-use wire_message::{ClientId, Message};
+use wire_message::{ClientId, Message, TopicName};
 use wire_mqtt::{ReasonCode, Version};
 
 use super::admin::{AdminQuery, AdminReply};
@@ -94,6 +94,8 @@ pub enum ControlInput {
     /// Publish in the broker's name, retained if the message says so. Never refused; if the
     /// queue of internal publishes is full the message is dropped and counted.
     Publish(Arc<Message>),
+    /// Delete the retained messages of one [`crate::RetainedPage`]. Answered with [`AdminReply::Deleted`].
+    DeleteRetained(ControlRequestId, Vec<TopicName>),
     /// Apply what rules have produced on another thread. Answered with [`crate::AdminReply::Done`] when it is durable:
     /// true if a republished message had a subscriber, a stream or a queue.
     RuleEffects(ControlRequestId, RuleEffects),

@@ -6,8 +6,8 @@ use std::time::Duration;
 use shard_engine::limits::{ADMIN_ROWS_MAX, ADMIN_WORK_MAX};
 use shard_engine::{
     AdminQuery, AdminReply, AdminSubscription, ClientFilter, ClientView, ControlInput,
-    ControlRequestId, ListCursor, MqttSettings, PageRequest, PublishRequest, RetainedQuery,
-    Settings, SubscriptionFilter, SubscriptionView,
+    ControlOutput, ControlRequestId, ListCursor, MqttSettings, PageRequest, PublishRequest,
+    RetainedQuery, Settings, SubscriptionFilter, SubscriptionView,
 };
 use shard_topics::Subscription;
 use store_model::limits::PENDING_READS_MAX;
@@ -381,6 +381,25 @@ fn retained_messages_are_listed_and_deleted_on_their_owner() {
         delete(&mut broker),
         [AdminReply::Done(false), AdminReply::Done(false)]
     );
+}
+
+#[test]
+fn one_request_deletes_a_page_of_retained_messages() {
+    let mut broker = Broker::new();
+    let client = broker.client(Version::V5, "c");
+    for name in ["a", "b", "c"] {
+        broker.retain(client, name, name);
+    }
+    let topics = ["a", "c", "absent"].map(|it| TopicName::try_from(it).expect("valid"));
+    broker.control_and_settle(ControlInput::DeleteRetained(
+        ControlRequestId(1),
+        topics.into(),
+    ));
+    let Some(ControlOutput::Reply { reply, .. }) = broker.control.pop() else {
+        unreachable!("the shard replies")
+    };
+    assert_eq!(reply, AdminReply::Deleted(2));
+    assert_eq!(broker.retained_on("#"), ["b"]);
 }
 
 #[test]

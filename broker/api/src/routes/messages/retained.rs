@@ -303,20 +303,13 @@ pub(crate) async fn sweep(
         let mut after = None;
         loop {
             let batch = read_batch(broker, shard, filter.clone(), after).await?;
-            for view in batch.rows {
-                if action == Sweep::Count {
-                    count += 1;
-                    continue;
-                }
-                let topic = parse_topic(view.message.topic().as_str())?;
-                match broker
-                    .query_shard(shard, AdminQuery::DeleteRetained(topic))
-                    .await
-                {
-                    Some(AdminReply::Done(is_deleted)) => count += u64::from(is_deleted),
-                    Some(_) | None => return Err(Problem::shard_timeout()),
-                }
+            let mut found = batch.rows.len();
+            if action == Sweep::Delete && found > 0 {
+                let topics = batch.rows.iter().map(|it| it.message.topic().to_owned());
+                let deleted = broker.delete_retained(shard, topics.collect()).await;
+                found = deleted.ok_or_else(Problem::shard_timeout)?;
             }
+            count += found as u64;
             after = batch.next;
             if after.is_none() {
                 break;
