@@ -10,7 +10,7 @@ use crate::path::{Cursor, Place, put, slice};
 use crate::plan::{Expr, Field, Plan, Root, Step, Target, Variable};
 use crate::syntax::Literal;
 use crate::value::Entry;
-use crate::{Budget, EvalError, Value, input};
+use crate::{Budget, EvalError, Selection, Value, input};
 
 /// The outputs of `plan`, each of which is a map.
 ///
@@ -42,6 +42,33 @@ pub(crate) fn evaluate<'a>(cx: &'a Context<'a>, plan: &'a Plan) -> Result<&'a [V
         }
     }
     Ok(outputs.finish())
+}
+
+/// Runs a plan that has a [`crate::Selector`] up to its comparison.
+pub(crate) fn select<'a>(cx: &'a Context<'a>, plan: &'a Plan) -> Result<Selection<'a>> {
+    let test = match &plan.condition {
+        Some(Expr::And(operands)) => operands.first(),
+        other => other.as_ref(),
+    };
+    let Some(Expr::Compare(_, sides)) = test else {
+        return Ok(Selection::All);
+    };
+    let slots = cx.allocate(plan.slots)?;
+    let paths = cx.arena.alloc_slice_fill_default(plan.paths);
+    let mut machine = Machine { cx, slots, paths };
+    machine.select(&plan.fields)?;
+    let tested = machine.value(&sides[0])?;
+    // The budget must also suffice for `AND`, the comparison and its constant.
+    cx.step(3)?;
+    if let Value::String(text) = tested {
+        cx.read(text.len())?;
+        Ok(Selection::Only(text))
+    } else if tested.is_defined() {
+        // A comparison with another type converts it, and may fail.
+        Ok(Selection::All)
+    } else {
+        Ok(Selection::Nothing)
+    }
 }
 
 /// The interpreter state for one evaluation of a plan.

@@ -1,7 +1,7 @@
 //! A compiled rule.
 
 use crate::plan::{Plan, compile};
-use crate::{Diagnostic, Formats, Inputs, Statement};
+use crate::{Diagnostic, Formats, Inputs, Selector, Statement};
 
 /// A statement with its columns and functions resolved. It is immutable, and shards can share it.
 #[derive(Debug)]
@@ -9,6 +9,7 @@ pub struct Rule {
     id: Box<str>,
     inputs: Inputs,
     is_foreach: bool,
+    selector: Option<Selector>,
     warnings: Vec<Diagnostic>,
     pub(crate) plan: Plan,
 }
@@ -32,6 +33,7 @@ impl Rule {
             id: id.into(),
             inputs,
             is_foreach: statement.each.is_some(),
+            selector: Selector::of(&statement),
             warnings,
             plan,
         })
@@ -59,6 +61,12 @@ impl Rule {
     #[must_use]
     pub const fn is_foreach(&self) -> bool {
         self.is_foreach
+    }
+
+    /// The comparison with a string by which it can be told from similar rules, if it has one.
+    #[must_use]
+    pub const fn selector(&self) -> Option<&Selector> {
+        self.selector.as_ref()
     }
 
     /// Whether it calls `jq`, which blocks, so that it must not run on a shard.

@@ -9,11 +9,11 @@ use rand::rngs::Xoshiro256PlusPlus;
 use crate::aliases::Aliases;
 use crate::context::Context;
 use crate::encoding::{Record, decode_value, encode_event, encode_output, split_output};
-use crate::evaluate::evaluate;
+use crate::evaluate::{evaluate, select};
 use crate::input::{read, with_properties};
 use crate::json::{Indexes, to_lossy_json};
 use crate::limits::{BYTES_DEFAULT, RETAINED_BYTES_MAX, STEPS_DEFAULT};
-use crate::{Buffer, Environment, EvalError, Event, Rule, Value};
+use crate::{Buffer, Environment, EvalError, Event, Rule, Selection, Value};
 
 /// What one run of one rule may use, including the rendering of its outputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,6 +167,15 @@ impl<'e> Evaluation<'e> {
         let context = self.context(rule.id());
         let values = evaluate(context, &rule.plan)?.iter();
         Ok(Outputs { context, values })
+    }
+
+    /// Finds out which rules with the [selector](Rule::selector) shape of `rule` must run.
+    pub fn select<'a>(&'a mut self, rule: &'a Rule) -> Selection<'a> {
+        if rule.selector().is_none() {
+            return Selection::All;
+        }
+        // Each rule reports its own error.
+        select(self.context(rule.id()), &rule.plan).unwrap_or(Selection::All)
     }
 
     /// A copy of the event for [`Event::Recorded`], in a stable, versioned encoding.

@@ -20,7 +20,9 @@ use super::effects::{
 use super::lineage::Lineage;
 use super::order_key::order_key;
 use super::rewrite::rewrite_mounted;
-use super::set::{BufferTarget, RuleAction, RuleEntry, RuleMode, RuleOptions, RuleSet};
+use super::set::{
+    BufferTarget, GroupScratch, RuleAction, RuleEntry, RuleMode, RuleOptions, RuleSet,
+};
 use crate::limits::{
     RULE_DEPTH_MAX, RULE_JOB_BYTES_MAX, RULE_JOB_MESSAGES_MAX, RULE_REPORT_BYTES_PER_SECOND_MAX,
 };
@@ -32,6 +34,7 @@ const REPORT_BYTES: usize = 1024;
 #[derive(Debug)]
 pub struct RuleRunner {
     scratch: Scratch,
+    groups: GroupScratch,
     state: State,
 }
 
@@ -84,6 +87,7 @@ impl RuleRunner {
     pub fn new(slot: usize, seed: [u8; 32]) -> Self {
         Self {
             scratch: Scratch::new(seed),
+            groups: GroupScratch::default(),
             state: State {
                 slot,
                 last_serial: Seed(0).hash(&seed),
@@ -170,6 +174,13 @@ impl RuleRunner {
         );
         let environment = self.state.environment(&set.options);
         let mut evaluation = self.scratch.begin(event, &environment);
+        let rules = if set.groups.may_narrow(rules) {
+            let (slot, scratch) = (self.state.slot, &mut self.groups);
+            set.groups
+                .narrow(&set.entries, rules, &mut evaluation, slot, scratch)
+        } else {
+            rules
+        };
         let (used_before, first) = (effects.used, effects.republications.len());
         let mut run_one = |entry, lineage, effects: &mut RuleEffects| {
             let mut run = Run {

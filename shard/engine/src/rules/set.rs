@@ -1,5 +1,7 @@
 //! The compiled rules of a node: immutable, and shared by all shards.
 
+mod groups;
+
 use core::net::SocketAddr;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,6 +11,8 @@ use shard_rules::{Environment, EventKind, EventSet, Formats, Hook, Republish, Ru
 use shard_topics::FilterSet;
 use wire_message::Seed;
 
+pub(super) use self::groups::GroupScratch;
+use self::groups::RuleGroups;
 use super::counters::{BufferLevel, RuleCounters};
 use super::publishers::Publishers;
 use super::rewrite::RewriteRule;
@@ -187,6 +191,7 @@ pub struct RuleSet {
     pub(crate) entries: Vec<RuleEntry>,
     pub(crate) options: RuleOptions,
     pub(crate) topics: Arc<FilterSet>,
+    pub(super) groups: RuleGroups,
     /// The filters of rules and publish hooks together.
     pub(crate) tapped: Arc<FilterSet>,
     /// The kinds that rules or hooks want.
@@ -243,6 +248,7 @@ impl RuleSet {
         let refusing: BTreeMap<_, _> = refusing.collect();
         Self {
             refusing: refusing.into_values().cloned().collect(),
+            groups: RuleGroups::new(&entries),
             entries,
             options,
             topics,
