@@ -263,7 +263,9 @@ mod tests {
                 }
                 1 => {
                     filters.rewind();
-                    model.values_mut().for_each(|it| it.0 = 0);
+                    for (cursor, _) in model.values_mut() {
+                        *cursor = 0;
+                    }
                 }
                 2..8 => {
                     own.1 = !own.1;
