@@ -4,6 +4,7 @@
 //! older than the call. Admin queries are forwarded to the shard that they name.
 
 mod reports;
+mod retained;
 mod rules;
 mod stored_rules;
 mod streams;
@@ -19,13 +20,13 @@ use shard_engine::{
 use store_model::{Number, Release};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
-use wire_message::{ClientId, Message, ShardId, TopicFilter};
+use wire_message::{ClientId, Message, ShardId, TopicFilter, TopicName};
 
 use self::stored_rules::RuleLoader;
 use super::mailbox::Mailboxes;
 use super::packet_trace::{TraceEvents, TraceSubscribers};
 use super::snapshot::ShardMetrics;
-use crate::access::{AccessChain, AuthWorkers, AuthzJob, Denials, ExternalAuthorizer};
+use crate::access::{AccessChain, Affected, AuthWorkers, AuthzJob, Denials, ExternalAuthorizer};
 
 pub(crate) use reports::Reports;
 
@@ -39,8 +40,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 const REQUESTS_MAX: usize = 64;
 
 enum Request {
-    Access(Arc<dyn Access>, AccessChain, Arc<[ClientId]>),
+    Access(Arc<dyn Access>, AccessChain, Affected),
     Count(Vec<TopicFilter>),
+    DeleteRetained(ShardId, Vec<TopicName>, oneshot::Sender<AdminReply>),
     Effects(ShardId, RuleEffects, oneshot::Sender<AdminReply>),
     Query(ShardId, AdminQuery, oneshot::Sender<AdminReply>),
     MemoryPressure(MemoryPressure),
@@ -119,9 +121,9 @@ impl DispatcherHandle {
         &self,
         access: Arc<dyn Access>,
         access_chain: AccessChain,
-        first: Arc<[ClientId]>,
+        affected: Affected,
     ) {
-        self.send_and_wait(Request::Access(access, access_chain, first))
+        self.send_and_wait(Request::Access(access, access_chain, affected))
             .await;
     }
 
@@ -237,12 +239,9 @@ impl Dispatcher {
             };
             tokio::select! {
                 request = inbox.recv() => match request {
-                    Some(Request::Access(access, access_chain, first)) => {
+                    Some(Request::Access(access, access_chain, affected)) => {
                         self.auth.set_access_chain(access_chain);
-                        self.broadcast(|| ControlInput::Access(Arc::clone(&access))).await;
-                        if !first.is_empty() {
-                            self.broadcast(|| ControlInput::Recheck(Arc::clone(&first))).await;
-                        }
+                        self.install_access(access, affected).await;
                     }
                     Some(Request::MemoryPressure(pressure)) => {
                         self.broadcast(|| ControlInput::MemoryPressure(pressure)).await;
@@ -254,6 +253,10 @@ impl Dispatcher {
                     Some(Request::Query(shard, query, caller)) => {
                         let id = self.register_query(caller);
                         self.send(shard, ControlInput::Query { id, query }).await;
+                    }
+                    Some(Request::DeleteRetained(shard, topics, caller)) => {
+                        let id = self.register_query(caller);
+                        self.send(shard, ControlInput::DeleteRetained(id, topics)).await;
                     }
                     Some(Request::Effects(shard, effects, caller)) => {
                         let id = self.register_query(caller);
@@ -309,6 +312,20 @@ impl Dispatcher {
         });
         let id = self.report_id;
         self.broadcast(|| ControlInput::Report(id)).await;
+    }
+
+    async fn install_access(&mut self, access: Arc<dyn Access>, affected: Affected) {
+        let names: Arc<[ClientId]> = affected.names.into();
+        if !affected.has_others {
+            let input = || ControlInput::ClientAccess(Arc::clone(&access), Arc::clone(&names));
+            return self.broadcast(input).await;
+        }
+        self.broadcast(|| ControlInput::Access(Arc::clone(&access)))
+            .await;
+        if !names.is_empty() {
+            self.broadcast(|| ControlInput::Recheck(Arc::clone(&names)))
+                .await;
+        }
     }
 
     async fn broadcast(&mut self, input: impl Fn() -> ControlInput) {

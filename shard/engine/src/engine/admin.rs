@@ -15,7 +15,9 @@ use super::Engine;
 use super::cluster::ShardEvent;
 use crate::access::{Grant, Granted, Permission};
 use crate::clients::{API_CLIENT, Authorized, Wait};
-use crate::interface::{AclTrigger, ControlInput, ControlOutput, ControlRequestId, Outputs};
+use crate::interface::{
+    AclTrigger, AdminReply, ControlInput, ControlOutput, ControlRequestId, Outputs,
+};
 use crate::key::ConnectionKey;
 use crate::metrics::Gauges;
 use crate::settings::Settings;
@@ -74,6 +76,11 @@ impl Engine {
                     self.disconnect(connection, reason, now, out);
                 }
             }
+            ControlInput::DeleteRetained(id, topics) => {
+                let deleted = topics.iter().filter(|it| self.delete_retained(it, now));
+                let reply = AdminReply::Deleted(deleted.count());
+                out.control(ControlOutput::Reply { id, reply });
+            }
             ControlInput::MemoryPressure(pressure) => self.clients.set_pressure(pressure),
             ControlInput::Publish(message) => self.publish_for_control(&message, now),
             ControlInput::Release(releases) => {
@@ -82,7 +89,8 @@ impl Engine {
             ControlInput::RuleEffects(id, effects) => {
                 self.apply_effects(id, effects, now, out);
             }
-            ControlInput::Recheck(clients) => self.recheck_first(&clients, now, out),
+            ControlInput::Recheck(ids) => self.recheck_clients(&ids, None, now, out),
+            ControlInput::ClientAccess(it, ids) => self.recheck_clients(&ids, Some(it), now, out),
             ControlInput::LoadedRules(key, it) => self.clients.handle_loaded_rules(key, it, out),
             ControlInput::Rules(set) => self.change_rules(set, out),
             ControlInput::Settings(settings) => self.change_settings(settings, now),
