@@ -38,6 +38,7 @@ pub(crate) struct Tracer {
     acl_traces: Option<(TracedClient, Vec<AclTrace>)>,
     /// Topics that are counted.
     counts: Vec<(TopicFilter, TopicCounts)>,
+    counted: topics::CountedFilters,
     /// Connections that match a target.
     traced: BTreeMap<ConnectionKey, TracedClient>,
     /// The client whose packets are being handled, if any topic is traced.
@@ -84,6 +85,7 @@ impl Tracer {
                 has_deliveries,
                 has_rules: targets.iter().any(|it| matches!(it, TraceTarget::Rule(_))),
                 counts: topics::counts_for(&targets, previous.map_or(&[], Self::topic_counts)),
+                counted: topics::CountedFilters::new(&targets),
                 targets,
                 ..Self::default()
             })

@@ -4,6 +4,7 @@
 
 use core::num::NonZeroU16;
 
+use shard_topics::{FilterId, FilterSet};
 use wire_message::{Qos, TopicFilter, TopicName, TopicRef};
 use wire_mqtt::{Frame, Packet, PacketType, Side, frame_lenient};
 
@@ -22,6 +23,31 @@ pub(super) struct MountedClient {
     mount: Box<str>,
     /// Its identity, if publishers are traced.
     principal: Option<OwnedPrincipal>,
+}
+
+/// Finds the counters of a topic.
+#[derive(Debug, Default)]
+pub(super) struct CountedFilters {
+    filters: FilterSet,
+    scratch: Vec<FilterId>,
+    positions: Vec<u32>,
+}
+
+impl CountedFilters {
+    pub(super) fn new(targets: &[TraceTarget]) -> Self {
+        let mut counted = Self::default();
+        for (position, (filter, _)) in (0..).zip(counts_for(targets, &[])) {
+            counted.filters.insert(filter.as_ref(), position);
+        }
+        counted
+    }
+
+    /// The positions in the result of [`counts_for`] whose filters match.
+    fn matching(&mut self, topic: TopicRef<'_>) -> &[u32] {
+        self.filters
+            .owners(topic, &mut self.scratch, &mut self.positions);
+        &self.positions
+    }
 }
 
 impl Tracer {
@@ -100,8 +126,8 @@ impl Tracer {
 
     /// Counts a publish wherever its topic is counted.
     fn count(&mut self, topic: TopicRef<'_>, qos: Qos, is_from_client: bool) {
-        let counts = self.counts.iter_mut();
-        for (_, counts) in counts.filter(|(filter, _)| filter.as_ref().matches(topic)) {
+        for position in self.counted.matching(topic) {
+            let (_, counts) = &mut self.counts[*position as usize];
             let side = if is_from_client {
                 &mut counts.received
             } else {
@@ -223,4 +249,25 @@ fn aliased(
         aliases.outbound.topic(alias)
     };
     topic.map(TopicRef::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_has_the_counters_that_a_linear_search_finds() {
+        let filters = ["a/+", "#", "a/b", "+/b", "$SYS/#", "a/#"];
+        let filters = filters.map(|it| TopicFilter::try_from(it).unwrap());
+        let mut targets = vec![TraceTarget::Publishers];
+        targets.extend(filters.clone().map(TraceTarget::Counted));
+        let mut counted = CountedFilters::new(&targets);
+        for topic in ["a", "a/b", "a/c", "c/b", "a/b/c", "$SYS/b", "$x"] {
+            let topic = TopicRef::new(topic).unwrap();
+            let all = (0..).zip(&filters);
+            let expected = all.filter(|(_, it)| it.as_ref().matches(topic));
+            let expected: Vec<u32> = expected.map(|(position, _)| position).collect();
+            assert_eq!(counted.matching(topic), expected);
+        }
+    }
 }
