@@ -380,7 +380,7 @@ impl Idle {
     /// Sends a message to the sessions from 1 to `sessions`.
     fn send(&mut self, sessions: u64) -> Number {
         let number = publish(&mut self.journal, |it| {
-            it.entries[0].packet_id = PacketId::new(1)
+            it.entries[0].packet_id = PacketId::new(1);
         });
         let batch = self.journal.batches.back_mut().unwrap();
         if let Some(Operation::Enqueue(it)) = batch.operations.last_mut() {
