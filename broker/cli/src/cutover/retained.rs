@@ -90,10 +90,10 @@ fn report_lasting(
             }
             (_, None) => "Retained messages that Skein lacks; `start` copies them",
             (None, _) => {
-                "Retained messages that only Skein has; publish them again, or use `skein retained delete`"
+                "Retained messages that only Skein has; publish them again, or use `skein retained forget`"
             }
             _ => {
-                "Retained messages that differ; publish them again, or use `skein retained delete` and `start`"
+                "Retained messages that differ; publish them again, or use `skein retained forget` and `start`"
             }
         };
         if first.get(&topic).is_some_and(|it| it.new == new) {
