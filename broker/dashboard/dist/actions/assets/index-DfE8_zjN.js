@@ -1,1 +1,0 @@
-import "../../assets/index-DfE8_zjN.js";
