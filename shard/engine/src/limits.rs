@@ -75,6 +75,9 @@ pub(crate) const AWAITED_ENTRIES_MAX: usize = 256;
 /// Batches in a row whose consumers must have been quicker than the sync before a batch waits for them.
 pub(crate) const QUICK_BATCHES_MIN: u8 = 8;
 
+/// Batches in a row that have waited for their consumers, and are written all the same. At the limit, batches stop waiting.
+pub(crate) const WASTED_WAITS_MAX: u8 = 3;
+
 /// Bytes of such a batch. At the limit, it is submitted.
 pub const OPEN_BATCH_BYTES_MAX: u64 = 1 << 20;
 

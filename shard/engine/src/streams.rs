@@ -6,11 +6,14 @@
 //! | File | Job |
 //! | --- | --- |
 //! | `declarations.rs` | creates and deletes streams as the catalog says |
-//! | `leading.rs` | loads and runs the streams of this shard; `leader.rs` is one of them |
-//! | `reading.rs` | starts and stops the readers of sessions; `reader.rs` is one of them |
-//! | `delivery.rs` | what a reader's client gets next |
+//! | `leading.rs` | loads, purges and runs the streams of this shard |
+//! | `reading.rs` | starts and stops the readers of sessions |
+//! | `delivery.rs` | what a reader's client gets next; `properties.rs` builds it |
 //! | `rpc.rs` | requests and replies between readers, operators and leaders |
 //! | `depth.rs` | full queues, and the transfer of dead letters |
+//!
+//! `leaders.rs` and `readers.rs` are the two tables, and `leader.rs` and `reader.rs` one row of each. A leader stores its messages
+//! with `log.rs`, answers readers and finds their gaps in `requests.rs`, and leases to consumers in `queue.rs`.
 
 mod codec;
 mod declarations;
@@ -103,7 +106,7 @@ pub(crate) enum StreamAction {
     Block(BlockNotice),
     /// A SUBACK need not wait for this reader any longer.
     Subscribed(SubscribeKey),
-    /// Disconnect a client whose stream has not answered in time.
+    /// Disconnect a client whose SUBACK has waited for its stream for `store.wait_max`.
     Disconnect(ConnectionKey),
     /// Check that these members of shared subscriptions may consume the queues that they now read.
     Authorize(Vec<(SessionKey, SubscriptionId)>),

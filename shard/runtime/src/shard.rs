@@ -326,7 +326,10 @@ impl Shard {
             let Some(input) = self.mailbox.receive() else {
                 return;
             };
-            let is_query = matches!(*input, ControlInput::Query { .. });
+            let is_query = matches!(
+                *input,
+                ControlInput::Query { .. } | ControlInput::DeleteRetained(..)
+            );
             if let ControlInput::Query {
                 id: request_id,
                 query: AdminQuery::Gateway { clients, command },

@@ -14,8 +14,8 @@ section! {
         durability: Durability = "strict",
         /// Maximum delay before fsync for writes that no acknowledgement waits for.
         sync_interval: Interval = "1s"; in "1ms..1m",
-        /// How long a shard that has no CPU time to spare may collect writes for one commit. An idle shard commits at once. 0 commits
-        /// in every iteration of the event loop.
+        /// How long a shard may collect writes for one commit: while it has no CPU time to spare, or while subscribers are about to
+        /// acknowledge their messages. 0 commits in every iteration of the event loop.
         commit_interval: Interval = "8ms"; in "0s..100ms",
         /// How long a publish waits while the disk is full or too slow, before it is refused with 0x97, Quota exceeded.
         wait_max: Interval = "10s"; in "0s..1h",

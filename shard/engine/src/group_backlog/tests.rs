@@ -1,3 +1,5 @@
+//! Tests of offers and pages, without an engine.
+
 use shard_session::Delivery;
 use wire_message::{Qos, ShardId};
 

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use store_model::{Batch, EntryPlace, Number, Operation, Queued, Sequence};
 use wire_message::{Instant, Qos};
 
-use crate::limits::{AWAITED_ENTRIES_MAX, QUICK_BATCHES_MIN};
+use crate::limits::{AWAITED_ENTRIES_MAX, QUICK_BATCHES_MIN, WASTED_WAITS_MAX};
 
 /// The batches that wait for acknowledgements, and whether waiting has been quicker than a sync.
 #[derive(Debug)]
@@ -17,8 +17,10 @@ pub(super) struct AckWait {
     waiting: VecDeque<Unacknowledged>,
     /// A submitted batch that shows whether waiting would have helped.
     sample: Option<(Sequence, Unacknowledged)>,
-    /// How many samples in a row were acknowledged before they were durable.
+    /// How many samples in a row were acknowledged within the limit, and before they were durable.
     quick_batches: u8,
+    /// How many acknowledged batches in a row had something else to write.
+    wasted_waits: u8,
     /// The moving average of the time until a sample is durable.
     sync_time: Duration,
 }
@@ -37,6 +39,7 @@ impl AckWait {
             waiting: VecDeque::new(),
             sample: None,
             quick_batches: 0,
+            wasted_waits: 0,
             sync_time: Duration::ZERO,
         }
     }
@@ -61,8 +64,10 @@ impl AckWait {
     }
 
     /// Records a consumer's acknowledgement. Returns the position of the waiting batch that has its entry.
-    pub(super) fn acknowledge(&mut self, place: &EntryPlace) -> Option<usize> {
-        if let Some((_, sample)) = &mut self.sample {
+    pub(super) fn acknowledge(&mut self, place: &EntryPlace, now: Instant) -> Option<usize> {
+        if let Some((_, sample)) = &mut self.sample
+            && now.since(sample.since) < self.limit
+        {
             sample.remove(place);
         }
         self.waiting.iter_mut().position(|it| it.remove(place))
@@ -86,15 +91,23 @@ impl AckWait {
             .is_some()
     }
 
+    /// Records whether anything of an acknowledged batch is left to write. The first ones after a sync have the removals of its messages.
+    pub(super) fn note_outcome(&mut self, is_empty: bool) {
+        self.wasted_waits = if is_empty { 0 } else { self.wasted_waits + 1 };
+        if self.wasted_waits == WASTED_WAITS_MAX {
+            self.give_up();
+        }
+    }
+
     /// Ends all waits.
     pub(super) fn release(&mut self) {
         self.waiting.clear();
     }
 
-    /// Ends all waits because one has taken as long as a sync. Batches wait again once enough samples have been quick.
+    /// Ends all waits because they do not help. Batches wait again once enough samples have been quick.
     pub(super) fn give_up(&mut self) {
         self.release();
-        self.quick_batches = 0;
+        (self.quick_batches, self.wasted_waits) = (0, 0);
     }
 
     /// Takes a batch that is submitted for a sync as the sample, unless there is one.

@@ -204,8 +204,8 @@ impl Journal {
     /// Records that a consumer has acknowledged an entry. Returns false unless that has removed it from a waiting batch.
     ///
     /// No other removal may be moved into an earlier batch: it can be part of a transaction that keeps the message elsewhere.
-    pub(crate) fn acknowledge(&mut self, place: EntryPlace) -> bool {
-        let Some(position) = self.ack_wait.acknowledge(&place) else {
+    pub(crate) fn acknowledge(&mut self, place: EntryPlace, now: Instant) -> bool {
+        let Some(position) = self.ack_wait.acknowledge(&place, now) else {
             return false;
         };
         self.operations += 1;
@@ -375,6 +375,7 @@ impl Journal {
         while self.ack_wait.pop_acknowledged()
             && let Some(batch) = self.take_batch(submitted)
         {
+            self.ack_wait.note_outcome(batch.operations.is_empty());
             let is_first = submitted.durable.map_or(self.durable, |it| it.0) == self.submitted;
             if is_first && batch.operations.is_empty() {
                 (self.submitted, submitted.durable) = (batch.sequence.0, Some(batch.sequence));
@@ -388,14 +389,21 @@ impl Journal {
             return false;
         }
         let new = self.batches.len() - self.ack_wait.len();
-        let last = self.batches.back().filter(|_| new == 1 && self.is_open);
-        if last.is_some_and(|it| self.ack_wait.add(it, now)) {
+        let may_wait = new == 1 && self.is_open && self.ack_wait.is_worthwhile();
+        if may_wait
+            && self
+                .batches
+                .back()
+                .is_some_and(|it| self.ack_wait.add(it, now))
+        {
             self.close_batch();
-        } else if new > 0 {
-            self.ack_wait.release();
-            return false;
+            return true;
         }
-        true
+        if new > 0 && self.ack_wait.len() > 0 {
+            // Mixed writes are better collected in one batch.
+            self.ack_wait.give_up();
+        }
+        new == 0
     }
 
     /// Takes the first batch, without the messages that it also removes.

@@ -1,3 +1,5 @@
+//! Tests of limits, expiry and replays, without an engine.
+
 use shard_topics::SubscriptionId;
 use wire_message::ShardId;
 

@@ -1,3 +1,5 @@
+//! Tests of the phases of a shutdown, without an engine.
+
 use super::*;
 use crate::clients::tests::{NOW, Tables};
 use crate::settings::Settings;

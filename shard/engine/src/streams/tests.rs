@@ -1,3 +1,5 @@
+//! Tests of declarations, queries and readers, without an engine.
+
 use core::time::Duration;
 
 use store_model::{MessageKey, StreamPosition};

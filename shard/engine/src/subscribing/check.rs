@@ -1,4 +1,6 @@
-//! Whether a filter is valid and available, and its SUBACK reason code. An exclusive claim or a limit may still refuse it later.
+//! Whether a filter is valid and available, and its SUBACK reason code. This looks at the filter alone.
+//!
+//! `register.rs` has the limits that depend on other subscriptions.
 
 use shard_topics::Subscription;
 use store_model::{StreamStart, UnixMillis};

@@ -1,3 +1,5 @@
+//! Tests of confirmations, slices and limits, without an engine.
+
 use store_model::UnixMillis;
 
 use super::*;

@@ -229,9 +229,8 @@ impl Clients {
         match delivery {
             Some(delivery) => {
                 let record = delivery.record().filter(|it| !it.has_flight);
-                if !record
-                    .is_some_and(|it| self.store.journal_mut().acknowledge(place(session, it)))
-                {
+                let (journal, now) = (self.store.journal_mut(), self.now);
+                if !record.is_some_and(|it| journal.acknowledge(place(session, it), now)) {
                     self.write_removal(session, delivery, Some(packet_id));
                 }
             }

@@ -8,7 +8,7 @@ use wire_message::{Expiry, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 use wire_mqtt::PacketId;
 
 use super::*;
-use crate::limits::{OPEN_BATCH_OPERATIONS_MAX, QUICK_BATCHES_MIN};
+use crate::limits::{OPEN_BATCH_OPERATIONS_MAX, QUICK_BATCHES_MIN, WASTED_WAITS_MAX};
 use crate::settings::CommitSettings;
 
 const START: Instant = Instant::from_secs(10);
@@ -370,7 +370,7 @@ impl Idle {
             let number = idle.send(1);
             assert_eq!(idle.turn(), (1, None));
             if is_quick {
-                assert!(!idle.journal.acknowledge(place(1, number)));
+                assert!(!idle.journal.acknowledge(place(1, number), idle.now));
             }
             idle.sync();
         }
@@ -429,11 +429,11 @@ fn a_message_is_durable_without_the_store_once_all_its_consumers_have_acknowledg
     assert_eq!(idle.turn(), (0, None));
     let (first_batch, second) = (idle.journal.written().0, idle.send(1));
     assert_eq!(idle.turn(), (0, None));
-    assert!(idle.journal.acknowledge(place(2, first)));
+    assert!(idle.journal.acknowledge(place(2, first), idle.now));
     assert_eq!(idle.turn(), (0, None));
-    assert!(idle.journal.acknowledge(place(1, first)));
+    assert!(idle.journal.acknowledge(place(1, first), idle.now));
     assert_eq!(idle.turn(), (0, Some(first_batch)));
-    assert!(idle.journal.acknowledge(place(1, second)));
+    assert!(idle.journal.acknowledge(place(1, second), idle.now));
     assert_eq!(idle.turn(), (0, Some(first_batch + 1)));
     write(&mut idle.journal);
     assert_eq!(idle.turn(), (1, None));
@@ -457,7 +457,7 @@ fn a_wait_lasts_no_longer_than_a_sync_and_is_not_repeated() {
     let mut idle = Idle::new(true);
     let number = idle.send(2);
     assert_eq!(idle.turn(), (0, None));
-    assert!(idle.journal.acknowledge(place(1, number)));
+    assert!(idle.journal.acknowledge(place(1, number), idle.now));
     let due = idle.journal.next_timeout().unwrap();
     assert!(idle.now + SYNC / 2 < due && due <= idle.now + SYNC);
     idle.now = due;
@@ -495,7 +495,34 @@ fn an_acknowledged_batch_is_not_durable_before_an_earlier_one() {
     assert_eq!(idle.turn(), (1, None));
     let number = idle.send(1);
     assert_eq!(idle.turn(), (0, None));
-    assert!(idle.journal.acknowledge(place(1, number)));
+    assert!(idle.journal.acknowledge(place(1, number), idle.now));
     assert_eq!(idle.turn(), (1, None));
     assert!(idle.written.last().unwrap().urgent);
+}
+
+#[test]
+fn a_consumer_that_is_quicker_than_the_disk_but_not_than_the_commit_interval_is_not_awaited() {
+    let mut idle = Idle::new(false);
+    for _ in 0..=QUICK_BATCHES_MIN {
+        let number = idle.send(1);
+        assert_eq!(idle.turn(), (1, None));
+        idle.now = idle.now + pacer().interval();
+        assert!(!idle.journal.acknowledge(place(1, number), idle.now));
+        idle.sync();
+    }
+}
+
+#[test]
+fn batches_stop_waiting_if_they_are_written_all_the_same() {
+    let mut idle = Idle::new(true);
+    for _ in 0..WASTED_WAITS_MAX {
+        remove(&mut idle.journal, Number(1));
+        let number = idle.send(1);
+        assert_eq!(idle.turn(), (0, None));
+        assert!(idle.journal.acknowledge(place(1, number), idle.now));
+        assert_eq!(idle.turn(), (1, None));
+        idle.sync();
+    }
+    idle.send(1);
+    assert_eq!(idle.turn(), (1, None));
 }
