@@ -1,0 +1,1 @@
+import "../../assets/index-BHbPOY_U.js";
