@@ -76,8 +76,7 @@ impl Clause<'_> {
             return false;
         };
         let allows = self.rule.effect == Effect::Allow;
-        let leaves_subscriptions =
-            allows && later.rule.actions.subscribe && wide[..] != [Level::MultiWildcard];
+        let leaves_subscriptions = allows && later.rule.actions.subscribe && has_wider_filter(wide);
         // Without a placeholder's value, a deny rule matches everything from that level on, and an allow rule nothing.
         let leaves_clients = wide.iter().zip(narrow).any(|levels| match levels {
             (Level::SingleWildcard, Level::Placeholder(..)) => true,
@@ -85,6 +84,16 @@ impl Clause<'_> {
             _ => false,
         });
         leaves_subscriptions || leaves_clients
+    }
+}
+
+/// Whether a subscription can overlap a filter without lying within it.
+fn has_wider_filter(levels: &[Level]) -> bool {
+    match levels {
+        [Level::MultiWildcard] | [Level::SingleWildcard, Level::MultiWildcard] => false,
+        // [v5 4.7.2-1]: a wildcard in the first level does not match topics that start with `$`.
+        [Level::Literal(first), Level::MultiWildcard] => !first.starts_with('$'),
+        _ => true,
     }
 }
 
@@ -178,6 +187,8 @@ mod tests {
             "allow all publish a/#; deny all publish a",
             "allow all publish,subscribe #; deny all publish,subscribe a/b",
             "allow all publish #; deny all publish ${clientid}/a",
+            "allow all subscribe $SYS/#; deny all subscribe $SYS/x",
+            "allow all subscribe +/#; deny all subscribe a/b",
             "allow all subscribe #; deny all subscribe eq #",
             "allow all subscribe eq a/#; deny all subscribe eq a/#",
             "deny all subscribe a/+; allow all subscribe a/${username}",
@@ -194,6 +205,7 @@ mod tests {
     fn a_deny_rule_still_matches_wider_subscriptions_and_clients_without_a_value() {
         let pairs = [
             "allow all subscribe a/#; deny all subscribe a/b",
+            "allow all subscribe $SYS/a/#; deny all subscribe $SYS/a/b",
             "allow all publish a/+; deny all publish a/${username}",
             "allow all publish a/${username}/#; deny all publish a/${username}/b",
         ];
