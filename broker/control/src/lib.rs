@@ -70,7 +70,7 @@ pub use rng::random_bytes;
 pub use shard_tls::CertificateSummary;
 pub use shards::{
     BridgeBacklog, LoopMetrics, Mailboxes, MemoryBudget, Node, NotReady, Resource, ResourceUsage,
-    ShardMetrics, Snapshot, TraceEvents, TraceSender,
+    ShardMetrics, Snapshot, TraceEvents, TraceSender, format_bytes,
 };
 pub use store_rocks::{
     CLUSTER_STATE, DamagedStore, REPEATED_DAMAGE, damage_found_at, is_unconfirmed, prepare_to_join,

@@ -14,4 +14,4 @@ pub use self::mailbox::Mailboxes;
 pub use self::memory_limit::MemoryBudget;
 pub use self::packet_trace::{TraceEvents, TraceSender};
 pub use self::snapshot::{LoopMetrics, Node, NotReady, ShardMetrics, Snapshot};
-pub use self::usage::{BridgeBacklog, Resource, ResourceUsage};
+pub use self::usage::{BridgeBacklog, Resource, ResourceUsage, format_bytes};

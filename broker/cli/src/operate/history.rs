@@ -45,7 +45,7 @@ fn line(step: &Value) -> String {
     let unrouted = number("dropped").saturating_sub(number("consumed_by_rules"));
     let dropped = unrouted + number("delivery_dropped");
     format!(
-        "{:<19} {:>9} {:>9} {:>9} {:>8} {:>8} {:>4}% {:>6} MB",
+        "{:<19} {:>9} {:>9} {:>9} {:>8} {:>8} {:>4}% {:>5} MiB",
         time,
         number("received") / seconds,
         number("sent") / seconds,
@@ -69,7 +69,7 @@ mod tests {
             "dropped": 5, "delivery_dropped": 2, "live_connections": 7, "connections": 9, "cpu_ms": 12_000,
             "consumed_by_rules": 4, "memory_used": 30 << 20});
         let expected =
-            "2026-02-28 23:59:50       100         2         3        7        9  120%     30 MB";
+            "2026-02-28 23:59:50       100         2         3        7        9  120%    30 MiB";
         assert_eq!(line(&step), expected);
     }
 }

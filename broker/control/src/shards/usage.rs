@@ -161,7 +161,9 @@ fn fullest(all: impl Iterator<Item = ResourceUsage>) -> Option<ResourceUsage> {
     all.max_by(|a, b| (scaled(a, b), limit(b)).cmp(&(scaled(b, a), limit(a))))
 }
 
-fn format_bytes(bytes: u64) -> String {
+/// Formats a size in binary units, rounded down, such as `1.5 GiB`.
+#[must_use]
+pub fn format_bytes(bytes: u64) -> String {
     let power = (bytes.max(1).ilog2() / 10).min(4);
     let unit = ["B", "KiB", "MiB", "GiB", "TiB"][power as usize];
     if power == 0 {

@@ -77,7 +77,7 @@ def test_status_top_and_the_api_show_usage_and_limits(broker):
     assert "35 waiting (30 for bridges)" in screen
     # Memory is what the budget counts. The size of the process has another name.
     assert re.search(r"usage +memory +.* of 2.0 GiB", status), status
-    assert re.search(r"\nmemory +.* 2.0 Gi?B ", screen) and "B resident" in screen, screen
+    assert re.search(r"\nmemory +.* 2.0 GiB ", screen) and "iB resident" in screen, screen
     assert re.search(r"\nconnections +1 +4 +25 % .*tcp:default\n", screen), screen
 
 

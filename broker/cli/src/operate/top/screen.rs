@@ -140,8 +140,7 @@ fn latency_row(delta: Delta<'_>, what: &str, name: &str) -> Vec<String> {
 }
 
 fn traffic_row((name, load): (&str, Load)) -> Vec<String> {
-    #[expect(clippy::cast_precision_loss, reason = "it is rounded anyway")]
-    let size = format_bytes(load.bytes as f64);
+    let size = broker_control::format_bytes(load.bytes);
     vec![one_line(name), load.messages.to_string(), size]
 }
 
@@ -166,17 +165,14 @@ fn format_uptime(seconds: f64) -> String {
     }
 }
 
+/// Formats a sample or a rate as `skein status` formats a size.
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "a size is shown in whole bytes, and is not negative"
+)]
 pub(super) fn format_bytes(count: f64) -> String {
-    let units = ["B", "KB", "MB", "GB"];
-    let mut left = count;
-    for unit in units {
-        if left < 1024.0 {
-            let decimals = usize::from(unit == "GB");
-            return format!("{left:.decimals$} {unit}");
-        }
-        left /= 1024.0;
-    }
-    format!("{left:.1} TB")
+    broker_control::format_bytes(count as u64)
 }
 
 /// Plain text output for `--once`.
@@ -245,7 +241,7 @@ mod tests {
         assert_eq!(format_latency(Some(f64::INFINITY)), "longer");
         assert_eq!(
             [0.0, 2048.0, 3e9].map(format_bytes),
-            ["0 B", "2 KB", "2.8 GB"]
+            ["0 B", "2.0 KiB", "2.7 GiB"]
         );
         assert_eq!(
             [59.0, 7200.0, 864_000.0].map(format_uptime),

@@ -76,7 +76,7 @@ mod tests {
             panel(&nodes).rows,
             [
                 ["connections", "9", "10", "90 %", "b, tcp:default"],
-                ["memory", "2 KB", "none", "-", "a"],
+                ["memory", "2.0 KiB", "none", "-", "a"],
                 ["disk", "0 B", "0 B", "100 %", "a"],
                 ["unknown", "-", "-", "-", "lost, down"],
             ]
