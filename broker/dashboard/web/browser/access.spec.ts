@@ -295,6 +295,41 @@ test("a save erases no other change, and a rollback that ends the ACL asks again
   await expect.poll(async () => (await broker.api("GET", "/authorization/sources")).sources).toEqual([]);
 });
 
+test("a second save after a conflict keeps the other change, in settings and in ACL rules", async ({
+  page,
+  broker,
+}) => {
+  const settings = "/authorization/settings";
+  await open(page, broker, "/authorization");
+  await fill(page, { "Cache size": "77" });
+  await broker.api("PUT", settings, { ...(await broker.api("GET", settings)), deny_action: "disconnect" });
+  await button(page, "Save").click();
+  await expect(page.getByText("Save again to apply your edits")).toBeVisible();
+  await expect(field(page, "On denial")).toHaveValue("disconnect");
+  await button(page, "Save").click();
+  await expect(page.getByText("Saved", { exact: true })).toBeVisible();
+  expect(await broker.api("GET", settings)).toMatchObject({ deny_action: "disconnect", cache: { max_size: 77 } });
+
+  const all = "/authorization/sources/built_in_database/rules/all";
+  const store = (...topics: string[]) =>
+    broker.api("POST", `${all}?existing=replace&staged=true`, {
+      rules: topics.map((topic) => ({ permission: "deny", action: "all", topic })),
+    });
+  await store("a");
+  await page.goto(`${broker.url}/acl?tab=all`);
+  await button(page, "Edit").click();
+  await fill(page, { "Topic filter": "edited" });
+  await store("inserted");
+  await save(page);
+  await expect(page.getByText("changed or deleted this rule")).toBeVisible();
+  await store("inserted", "a");
+  await save(page);
+  await expect(page.getByText("Save again to apply your edits")).toBeVisible();
+  await save(page);
+  await expect(page.getByRole("dialog")).toHaveCount(0);
+  expect((await broker.api("GET", all)).rules).toMatchObject([{ topic: "inserted" }, { topic: "edited" }]);
+});
+
 test("a rule that an earlier one overrides is pointed out, in a file and in the database", async ({ page, broker }) => {
   const rules = ["allow", "deny"].map((permission) => ({ permission, action: "publish", topic: "a/#" }));
   await broker.api("POST", "/authorization/sources/built_in_database/rules/all?staged=true", { rules });

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
-import { ifMatch, readForUpdate, readTaggedBy, readUnchanged, send } from "./client";
+import { ifMatch, readForUpdate, readTaggedBy, readUnchanged, send, type ConflictError } from "./client";
 import { session } from "./session";
 
 /** What the server has at every path. The path `/status` has its tag, but not its content. */
@@ -71,4 +71,25 @@ test("an editor of a part is told of each change of it once, and a stale list al
     expect(await read(draft)).toEqual({ qos });
     await expect(read()).rejects.toThrow("Open it again");
   }
+});
+
+test("a conflict has the current document, which is a basis for the next save", async () => {
+  const { current, save } = await readForUpdate("/a");
+  stored = { qos: 1 };
+  const conflict = (await save({ qos: 2 }).catch((error: unknown) => error)) as ConflictError;
+  expect(conflict.basis).toBe(current);
+  expect(conflict.current).toEqual({ qos: 1 });
+  await send("PUT", "/a", { qos: 2 }, ifMatch(conflict.current));
+  expect(stored).toEqual({ qos: 2 });
+});
+
+test("a change after a part was read from another resource fails the save", async () => {
+  async function part() {
+    const { qos } = await send<{ qos: number }>("GET", "/a");
+    stored = { qos: 1 };
+    return qos;
+  }
+  const basis = await readUnchanged("/status", 0, part);
+  await expect(send("PUT", "/status", { qos: 2 }, ifMatch(basis))).rejects.toMatchObject({ status: 412 });
+  expect(stored).toEqual({ qos: 1 });
 });

@@ -80,16 +80,24 @@ export function ifMatch(basis?: object): Record<string, string> {
 const staleText = () => t("Someone else has changed this since you opened it. Nothing was saved. Open it again.");
 export const staleError = (change = "") => new ApiError(412, [staleText(), change].filter(Boolean).join(" "));
 
-const conflictError = (change: string) =>
-  new ApiError(
-    412,
-    change
-      ? t(
-          "Someone else has changed this since you opened it: {change}. Nothing was saved. Save again to replace their change.",
-          { change },
-        )
-      : t("Someone else has saved this since you opened it. Nothing was saved. Save again to replace their version."),
-  );
+/** Someone else has changed `basis`. The resource is now `current`, and `change` describes the difference. */
+export class ConflictError extends ApiError {
+  constructor(
+    readonly basis: unknown,
+    readonly current: object,
+    readonly change: string,
+  ) {
+    super(
+      412,
+      change
+        ? t(
+            "Someone else has changed this since you opened it: {change}. Nothing was saved. Save again to replace their change.",
+            { change },
+          )
+        : t("Someone else has saved this since you opened it. Nothing was saved. Save again to replace their version."),
+    );
+  }
+}
 
 /** Says what someone else has changed in `basis`. Once the user has seen that, saving again replaces it. */
 async function conflict(basis?: object) {
@@ -97,7 +105,7 @@ async function conflict(basis?: object) {
   const current = await reread?.().catch(() => undefined);
   if (!current) return staleError();
   inheritTag(basis, current);
-  return conflictError(describeChange(editable(basis), editable(current)));
+  return new ConflictError(basis, current, describeChange(editable(basis), editable(current)));
 }
 
 /** The header of a change that the user knows to end authentication or the ACL. */
@@ -212,6 +220,7 @@ export async function readTaggedBy<T extends object>(path: string, read: () => P
 
 /**
  * Reads a resource that a page has shown, for its tag. Throws if the `part` that will be replaced has changed since.
+ * `part` runs after the tag is read, so the tag also guards what `part` reads.
  * `draft` is an object that lives as long as an editor's input: once the user has seen the change, saving again replaces it.
  */
 export async function readUnchanged<T extends object>(
@@ -223,11 +232,11 @@ export async function readUnchanged<T extends object>(
   const current = await find<T>(path);
   if (!current) throw staleError();
   const seen = draft && acknowledged.has(draft) ? acknowledged.get(draft) : shown;
-  const now = part(current);
+  const now = await part(current);
   if (JSON.stringify(now) === JSON.stringify(seen)) return current;
   if (!draft) throw staleError(describeChange(seen, now));
   acknowledged.set(draft, now);
-  throw conflictError(describeChange(seen, now));
+  throw new ConflictError(shown, current, describeChange(seen, now));
 }
 
 /** Reads what may not exist. */

@@ -1,19 +1,21 @@
 import { Button } from "@mantine/core";
 import { useState, type ReactNode } from "react";
-import { ApiError, messageOf, type Json } from "../api/client";
+import { ApiError, ConflictError, messageOf, type Json } from "../api/client";
 import { refresh } from "../api/queries";
 import { t } from "../locale/translate";
-import { plain } from "../ui/format";
 import { Banner } from "../ui/layout";
 import { Cancelled, closeDialog, notify, openDialog } from "../ui/overlays";
 import { useUnsavedWarning, type DraftScope } from "../ui/unsaved";
+import { currentDocument, isEdited, rebase, type Edit, type Select } from "./edits";
 import { FieldInput } from "./FieldInput";
 import { blamedField, FieldError, toInput, toRequest, type Field } from "./fields";
 
 interface Props<T> {
   fields: Field[] | ((inputs: Json) => Field[]);
   initial?: object;
-  /** `basis` is `initial` as it was when the user began to edit. */
+  /** Gives `initial` anew after a conflict. Needed unless `initial` is itself the argument of `ifMatch`. */
+  select?: Select;
+  /** `basis` is `initial` as it was when the user began to edit, or at the last conflict. */
   submit: (request: T, basis: Json) => unknown;
   verb?: string;
   /** Adds a button that tries the input without saving it. */
@@ -29,6 +31,7 @@ interface Props<T> {
 export function Form<T = Json>({
   fields,
   initial = {},
+  select,
   submit,
   verb,
   test,
@@ -37,17 +40,28 @@ export function Form<T = Json>({
   single,
   draft,
 }: Props<T>) {
-  const [inputs, setInputs] = useState<Json>({});
   const [busy, setBusy] = useState(false);
   const [outcome, setOutcome] = useState<{ message: string; field?: string; good?: boolean }>();
   // A page reads its data again, as when its tab gets the focus. Input on a newer basis would hide a conflict.
-  const [began, setBegan] = useState<Json>();
-  const document = draft && began && Object.keys(inputs).length > 0 ? began : (initial as Json);
+  const [edit, setEdit] = useState<Edit>();
+  const inputs = edit?.inputs ?? {};
+  const document = draft && edit ? edit.basis : (initial as Json);
   const shown = typeof fields === "function" ? fields({ ...document, ...inputs }) : fields;
 
-  const isEdited = (field: Field) =>
-    field.name in inputs && plain(inputs[field.name]) !== plain(toInput(field, document));
-  useUnsavedWarning(draft !== undefined && shown.some(isEdited), draft);
+  useUnsavedWarning(!!draft && !!edit && shown.some((field) => isEdited(field, edit)), draft);
+
+  /** Puts the input on top of the other change, so that the next save keeps that change. Returns what to tell the user. */
+  function follow(conflict: ConflictError) {
+    const { change, message } = conflict;
+    const current = currentDocument(conflict, [initial, document], select);
+    if (!current) return message;
+    setEdit((now) => rebase(now ?? { basis: document, inputs }, shown, current));
+    if (!change) return message;
+    return t(
+      "Someone else has changed this since you opened it: {change}. Nothing was saved. Save again to apply your edits to their version.",
+      { change },
+    );
+  }
 
   async function run(action: Props<T>["submit"], success?: string) {
     setBusy(true);
@@ -55,10 +69,10 @@ export function Form<T = Json>({
     try {
       await action(toRequest(shown, inputs, document) as T, document);
       // A form on a page goes on to show what the broker has stored.
-      if (draft === "page") setInputs((now) => (now === inputs ? {} : now));
+      if (draft === "page") setEdit((now) => (now === edit ? undefined : now));
       if (success) setOutcome({ message: success, good: true });
     } catch (error) {
-      const message = messageOf(error);
+      const message = error instanceof ConflictError ? follow(error) : messageOf(error);
       if (error instanceof ApiError && error.status === 412) void refresh();
       const original = error instanceof ApiError ? error.original : message;
       if (!(error instanceof Cancelled))
@@ -75,10 +89,9 @@ export function Form<T = Json>({
           field={readOnly ? { ...field, fixed: true } : field}
           value={inputs[field.name] ?? toInput(field, document)}
           error={outcome?.field === field.name ? outcome.message : undefined}
-          onChange={(value) => {
-            setBegan(document);
-            setInputs((old) => ({ ...old, [field.name]: value }));
-          }}
+          onChange={(value) =>
+            setEdit((old) => ({ basis: old?.basis ?? document, inputs: { ...old?.inputs, [field.name]: value } }))
+          }
         />
       ))}
     </div>

@@ -29,13 +29,14 @@ function configure(role: Role, kind: Kind, { existing, connectors, intro, saved 
   const schema = kind[role] ?? {};
   const own: Field[] = [{ name: "name", label: t("Name"), required: true, fixed: existing !== undefined }];
   if (role !== "connector") own.push({ name: "connector", label: t("Connector"), required: true, options: connectors });
+  // Without the status, which is not a setting.
+  const select = (resource: object) =>
+    Object.fromEntries(Object.entries(resource).filter(([key]) => key === "name" || key in (schema.properties ?? {})));
   openForm<Json>(existing ? kind.title : `${addLabel(role)}: ${kind.title}`, {
     intro,
     fields: [...own, ...connectorFields(schema)],
-    // Without the status, which is not a setting.
-    initial: Object.fromEntries(
-      Object.entries(existing ?? {}).filter(([key]) => key === "name" || key in (schema.properties ?? {})),
-    ),
+    initial: select(existing ?? {}),
+    select,
     test: (body) => send("POST", `/${role}s_probe`, { ...body, type: kind.type }),
     submit: ({ name, ...body }) =>
       existing

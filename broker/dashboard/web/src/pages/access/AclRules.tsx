@@ -1,7 +1,8 @@
 import { useQuery } from "@tanstack/react-query";
 import { ArrowUp, Download, Trash2, Upload } from "lucide-react";
-import { download, find, ifMatch, readUnchanged, send, url, type Schemas } from "../../api/client";
+import { ApiError, download, find, ifMatch, readUnchanged, send, url, type Schemas } from "../../api/client";
 import { useDocument, useGet } from "../../api/queries";
+import { relocate } from "../../forms/edits";
 import type { Field } from "../../forms/fields";
 import { openForm } from "../../forms/Form";
 import { keyword, keywords } from "../../locale/keywords";
@@ -117,6 +118,28 @@ function RuleTable({ kind }: { kind: string }) {
       ? send("POST", `${path}?existing=replace&staged=true`, { rules }, headers)
       : send("PUT", `${path}?staged=true`, { ...owner, rules }, headers);
   };
+  /** The edit applies to the current list, in which other rules may have changed. */
+  function edit(owner: Owner, index: number) {
+    const initial = { ...owner.rules[index] };
+    openForm<Rule>(t("Edit"), {
+      single: true,
+      fields: ruleFields(),
+      initial,
+      select: () => initial,
+      submit: async (changed, draft) => {
+        const rules = (await find<Owner>(pathOf(kind, nameOf(owner) ?? "")))?.rules ?? [];
+        const at = relocate(owner.rules, index, rules);
+        if (at === undefined)
+          throw new ApiError(
+            412,
+            t(
+              "Someone else has changed or deleted this rule. Nothing was saved. Close this form to see the current rules.",
+            ),
+          );
+        return replace(owner, rules.with(at, changed), { draft });
+      },
+    });
+  }
   const conditions = (rule: Rule) =>
     Object.entries(rule)
       .filter(([key]) => !["permission", "action", "topic"].includes(key))
@@ -167,16 +190,7 @@ function RuleTable({ kind }: { kind: string }) {
                     perform(() => replace(owner, owner.rules.toSpliced(index, 1).toSpliced(index - 1, 0, rule)))
                   }
                 />
-                <Edit
-                  onClick={() =>
-                    openForm<Rule>(t("Edit"), {
-                      single: true,
-                      fields: ruleFields(),
-                      initial: { ...rule },
-                      submit: (changed, draft) => replace(owner, owner.rules.with(index, changed), { draft }),
-                    })
-                  }
-                />
+                <Edit onClick={() => edit(owner, index)} />
                 <IconCommand
                   label={t("Delete")}
                   icon={<Trash2 />}

@@ -132,11 +132,12 @@ export function Chain({ kind, entries, backends, counters, empty, link }: Props)
       // No suggestions: what is absent may be set another way, as a secret in a file.
       fields: (inputs) => backend.fields(inputs).map((field) => ({ ...field, required: false, initial: undefined })),
       initial: settingsOf(entry),
+      select: settingsOf,
       test: hasServer(entry) ? (settings: Json) => probe(probePath, { id: entry.id, settings }) : undefined,
-      submit: async (settings: Json) => {
+      submit: async (settings: Json, old) => {
         const change = { id: entry.id, settings };
         if (hasServer(settings) || settings.use_jwks) await approveBackend(probePath, change);
-        if (entry.enable || settings.enable) await review(change, Number(settings.enable) - Number(entry.enable));
+        if (old.enable || settings.enable) await review(change, Number(settings.enable) - Number(old.enable));
         await send("PUT", pathOf(entry), settings, ifMatch(entry));
       },
     });

@@ -98,7 +98,7 @@ function edit(tenant?: Tenant) {
   const keys = Object.keys(labels);
   openForm<{ name: string; description?: string; limits?: Record<string, string> }>(tenant?.name ?? t("Add tenant"), {
     intro: t("An empty limit has the default of the section tenants. Write rates as 100/s, and sizes as 10MB."),
-    initial: tenant && { name: tenant.name, description: tenant.description, limits: tenant.limits },
+    initial: tenant,
     fields: [
       { name: "name", label: t("Name"), required: true, fixed: !!tenant },
       { name: "description", label: t("Description") },

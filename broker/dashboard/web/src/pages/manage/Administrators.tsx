@@ -36,12 +36,17 @@ const add = () =>
 
 async function edit({ username }: User) {
   const { current, save } = await readForUpdate<User[]>("/users");
-  const user = current.find((it) => it.username === username);
-  if (!user) throw staleError();
+  const select = (all: User[]) => {
+    const user = all.find((it) => it.username === username);
+    return user && { role: user.role, description: user.description };
+  };
+  const initial = select(current);
+  if (!initial) throw staleError();
   openForm(username, {
     single: true,
     fields: fields(),
-    initial: { role: user.role, description: user.description },
+    initial,
+    select,
     submit: (body) => save({ description: "", ...body }, url`/users/${username}`),
   });
 }

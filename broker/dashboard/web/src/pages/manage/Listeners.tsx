@@ -41,8 +41,8 @@ async function edit({ id, type, name }: Listener) {
   openForm(id, {
     initial,
     fields: (inputs) => fields(inputs, true),
-    submit: (request) => {
-      const changes = changedValues([...fields(initial), ...fields(request)], initial, request);
+    submit: (request, basis) => {
+      const changes = changedValues([...fields(basis), ...fields(request)], basis, request);
       if (changes.max_connections === null) changes.max_connections = "infinity";
       const body = Object.entries(changes).map(([key, value]) => [key, value ?? ""]);
       return body.length > 0 && send("PUT", url`/listeners/${id}`, Object.fromEntries(body), ifMatch(initial));

@@ -58,7 +58,7 @@ async function configure(plugin: Plugin) {
 
 async function limit(plugin: Plugin) {
   const { current, save } = await readForUpdate<Plugin>(pluginPath(plugin));
-  const { topics, failed_action, fuel, max_memory } = current;
+  const select = ({ topics, failed_action, fuel, max_memory }: Plugin) => ({ topics, failed_action, fuel, max_memory });
   openForm(plugin.name, {
     fields: [
       { name: "fuel", label: t("Fuel per call"), kind: "number", required: true },
@@ -66,7 +66,8 @@ async function limit(plugin: Plugin) {
       { name: "topics", label: t("Topics of the publish hook"), kind: "list" },
       failedAction(),
     ],
-    initial: { topics, failed_action, fuel, max_memory },
+    initial: select(current),
+    select,
     submit: (body) => save({ topics: [], ...body }),
   });
 }

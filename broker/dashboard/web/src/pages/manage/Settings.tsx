@@ -37,9 +37,9 @@ const readRows = async () => rowsOf(await send<Value[]>("GET", "/configs"), awai
 const latest = (row?: Row) => row?.waiting?.pending ?? row?.current;
 
 /** Reads the configuration for its tag. Throws if the value of `shown` has changed since. */
-async function readBasis(shown: Row, draft?: object) {
-  const pending = await readPending();
-  const valueIn = (all: Value[]) => latest(rowsOf(all, pending).find(({ key }) => key === shown.key))?.value;
+function readBasis(shown: Row, draft?: object) {
+  const valueIn = async (all: Value[]) =>
+    latest(rowsOf(all, await readPending()).find(({ key }) => key === shown.key))?.value;
   return readUnchanged("/configs", latest(shown)?.value, valueIn, draft);
 }
 

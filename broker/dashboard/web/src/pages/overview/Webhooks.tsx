@@ -41,6 +41,7 @@ function configure(former?: Webhook, basis?: Webhook[]) {
   openForm(former?.name ?? t("Add webhook"), {
     single: true,
     initial: former,
+    select: (all: Webhook[]) => all.find(({ name }) => name === former?.name),
     fields: ({ preset }) => [
       { name: "name", label: t("Name"), required: true, fixed: former !== undefined },
       { name: "preset", label: t("Service"), options: options(services()) },
