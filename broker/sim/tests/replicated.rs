@@ -12,15 +12,6 @@ use crate::seeds::{default_seeds, selected};
 /// Number of parallel tests that share the seeds.
 const PARTS: u64 = 4;
 
-/// In 205, a cut ends before the channels close. In 677, a channel is slow while the links work.
-#[test]
-fn a_node_catches_up_after_a_short_cut_but_not_after_a_slow_channel() {
-    for seed in [205, 677] {
-        let violation = run_replicated(seed, false).violation;
-        assert_eq!(violation.map(|it| it.to_string()), None, "SIM_SEED={seed}");
-    }
-}
-
 /// The number of seeds from which each part must reach every counted situation.
 const COVERING_SEEDS: u64 = 200;
 
@@ -208,6 +199,12 @@ fn a_node_catches_up_after_a_cut_that_it_has_hardly_noticed() {
     for seed in [205, 341, 692] {
         assert_eq!(run_replicated(seed, false).violation, None, "{seed}");
     }
+}
+
+/// In this seed, a replication channel is slow while the links work.
+#[test]
+fn a_slow_channel_does_not_delay_clean_subscribers() {
+    assert_eq!(run_replicated(677, false).violation, None);
 }
 
 /// In this seed, a restarted node accepts devices and is failed before it has ever routed. Their earlier wills are then published.

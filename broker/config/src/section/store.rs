@@ -9,8 +9,9 @@ section! {
         /// Enable persistence of sessions, their queues, and retained and delayed messages. If `false`, they are lost when the process
         /// ends, and data already on disk is left untouched.
         enabled: bool = "true",
-        /// Durability guarantee. `strict`: acknowledge only after fsync. `relaxed`: acknowledge at once and fsync within about
-        /// `sync_interval`; a crash can lose what is not yet synced. `memory`: sessions are not persisted.
+        /// Durability guarantee. `strict`: acknowledge only after fsync, or once all subscribers have acknowledged the message. `relaxed`:
+        /// acknowledge at once and fsync within about `sync_interval`; a crash can lose what is not yet synced.
+        /// `memory`: sessions are not persisted.
         durability: Durability = "strict",
         /// Maximum delay before fsync for writes that no acknowledgement waits for.
         sync_interval: Interval = "1s"; in "1ms..1m",

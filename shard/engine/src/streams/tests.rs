@@ -8,7 +8,7 @@ use wire_message::TopicFilter;
 use super::limits::QUERY_TIMEOUT;
 use super::*;
 use crate::clients::tests::{NOW, Tables, message};
-use crate::interface::StreamQuery;
+use crate::interface::{Outputs, StreamQuery};
 use crate::settings::StreamDefinition;
 
 struct Shard {
@@ -106,6 +106,9 @@ fn a_new_stream_answers_only_once_its_filter_is_confirmed() {
         );
     }
     shard.ask_for_stats();
+    let journal = shard.tables.clients.store.journal_mut();
+    journal.end_turn(NOW, &mut Outputs::default());
+    journal.durable(journal.written());
     assert!(shard.call(|it| it.run_leader(index, true)).is_empty());
     let actions = shard.call(|it| {
         it.confirm_filter();
