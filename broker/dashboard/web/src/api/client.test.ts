@@ -1,6 +1,6 @@
-import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import { beforeEach, expect, test } from "vitest";
 import { ifMatch, readForUpdate, readTaggedBy, readUnchanged, send, type ConflictError } from "./client";
-import { session } from "./session";
+import { stubServer } from "./stubServer";
 
 /** What the server has at every path. The path `/status` has its tag, but not its content. */
 let stored: object;
@@ -16,24 +16,8 @@ async function serve(request: Request) {
 }
 
 beforeEach(() => {
-  const Absolute = Request;
-  // A browser resolves a path against the page's address.
-  vi.stubGlobal(
-    "Request",
-    class extends Absolute {
-      constructor(path: string, init: RequestInit) {
-        super(new URL(path, "http://broker"), init);
-      }
-    },
-  );
-  vi.stubGlobal("fetch", serve);
-  session.set({ token: "t", username: "u", role: "administrator", version: "" });
+  stubServer(serve);
   stored = { qos: 0 };
-});
-
-afterEach(() => {
-  vi.unstubAllGlobals();
-  session.set(null);
 });
 
 test("a stale save shows the other change, and only the next one replaces it", async () => {

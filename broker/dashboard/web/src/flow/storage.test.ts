@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
+import { stubServer } from "../api/stubServer";
 import { linkId } from "./model";
-import { formerRules, loadFlow } from "./storage";
+import { formerRules, loadFlow, saveFlow } from "./storage";
 import { routeTraffic } from "./traffic";
 import { toGraph, toRoutes } from "./translate";
 
@@ -46,4 +47,12 @@ test("a branch keeps its rule when an earlier one is removed", () => {
     links: drawn.links.filter((link) => link.every(isKept)),
   };
   expect(formerRules(loadFlow("f", rules), toRoutes(graph))).toMatchObject([{ id: "f_2" }]);
+});
+
+test("a save keeps the versions that were added since the flow was opened", async () => {
+  const versions = JSON.stringify([2, 1].map((at) => ({ at, graph: drawn })));
+  const newer = rules.with(1, rule("f", 0, { id: "f", versions }));
+  stubServer(async (request) => Response.json(request.method === "PUT" ? await request.json() : newer));
+  const saved = await saveFlow(loadFlow("f", rules), drawn, []);
+  expect(saved.versions.slice(1).map(({ at }) => at)).toEqual([2, 1]);
 });

@@ -106,7 +106,9 @@ async function refusedNode({ sources, chain, sinks }: Route, message: string) {
 /** Saves all rules as one change, unless someone else has changed one. `taken` are the IDs of all rules. */
 export async function saveFlow(old: Flow, graph: Graph, taken: string[]): Promise<Flow> {
   const routes = toRoutes(graph);
-  const versions = [{ at: Date.now(), graph }, ...old.versions].slice(0, VERSIONS_MAX);
+  // A save that replaces someone else's drawing keeps that as a version.
+  const stored = await readFlow(old.id);
+  const versions = [{ at: Date.now(), graph }, ...stored.versions].slice(0, VERSIONS_MAX);
   while (versions.length > 1 && JSON.stringify(versions).length > VERSIONS_BYTES_MAX) versions.pop();
   const ids = new Set([...taken, ...old.rules.map(({ id }) => id)]);
   const former = formerRules(old, routes);
