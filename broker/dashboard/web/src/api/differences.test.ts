@@ -21,3 +21,7 @@ test("a setting is shown even if a live field has its name", () => {
     "metrics.enable: false → true",
   );
 });
+
+test("an empty text is visible in a conflict", () => {
+  expect(describeChange({ description: "" }, { description: "new" })).toBe('description: "" → new');
+});

@@ -41,7 +41,7 @@ function keyed(value: unknown): unknown {
 }
 
 function shown(value: unknown) {
-  const text = value == null ? t("Not set") : plain(value);
+  const text = value == null ? t("Not set") : plain(value) || '""';
   return text.length > VALUE_LENGTH_MAX ? `${text.slice(0, VALUE_LENGTH_MAX)}…` : text;
 }
 
