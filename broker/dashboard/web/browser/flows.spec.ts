@@ -166,3 +166,21 @@ test("a refused flow changes nothing, and points at its node", async ({ page, br
     { id: "b", sql: expect.stringContaining("clientid"), enable: false },
   ]);
 });
+
+test("a test's result goes when its statement or its message is replaced", async ({ page, broker }) => {
+  await open(page, broker, "/rules/editor");
+  const result = page.getByText('"temperature": 31.5').and(page.locator("pre"));
+  await button(page, "Run test").click();
+  await expect(result).toBeVisible();
+  await writeSql(page, 'SELECT payload.temperature AS temperature FROM "sensors/#"');
+  await expect(result).toHaveCount(0);
+
+  await button(page, "Run test").click();
+  await expect(result).toBeVisible();
+  const watching = page.waitForResponse(/\/watch\?/);
+  await button(page, "Capture a live message").click();
+  await watching;
+  await (await broker.connect()).publishAsync("sensors/2", "{}", { qos: 1 });
+  await expect(field(page, "Topic")).toHaveValue("sensors/2");
+  await expect(result).toHaveCount(0);
+});

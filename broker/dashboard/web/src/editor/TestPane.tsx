@@ -52,6 +52,12 @@ function useCapture(filter: string, captured: (message: Json) => void) {
   return { isWaiting: abort !== undefined, failure, toggle: abort ? () => setAbort(undefined) : start };
 }
 
+interface Outcome {
+  subject: string;
+  results: PromiseSettledResult<unknown>[];
+  rendered?: Schemas["RenderedAction"][];
+}
+
 interface Props {
   statements: string[];
   /** The actions of the first statement. */
@@ -76,8 +82,10 @@ export function TestPane({ statements, actions = [], sample }: Props) {
   const sampleColumns = sourceSample ?? event?.test_columns ?? {};
   const [captured, setCaptured] = useState(sample);
   const capture = useCapture(source, setCaptured);
-  const [results, setResults] = useState<PromiseSettledResult<unknown>[]>([]);
-  const [rendered, setRendered] = useState<Schemas["RenderedAction"][]>([]);
+  // A result is shown only beside the statements, actions and message that gave it.
+  const subject = plain([statements, actions, captured]);
+  const [last, setLast] = useState<Outcome>();
+  const { results = [], rendered = [] } = last?.subject === subject ? last : {};
   const fields: Field[] = isEvent
     ? [{ name: "columns", label: source, kind: "json", initial: sampleColumns }]
     : [
@@ -92,10 +100,11 @@ export function TestPane({ statements, actions = [], sample }: Props) {
       ? { ...columns, event_type: eventType }
       : { qos: captured?.qos, ...message, event_type: "message_publish" };
     const outputs = await Promise.allSettled(statements.map((sql) => testSql(sql, context)));
-    setResults(outputs);
-    setRendered([]);
-    if (actions.length > 0 && outputs[0]?.status === "fulfilled" && outputs[0].value !== undefined)
-      setRendered(await send<typeof rendered>("POST", "/rule_test/actions", { sql: statements[0], context, actions }));
+    setLast({ subject, results: outputs });
+    if (actions.length > 0 && outputs[0]?.status === "fulfilled" && outputs[0].value !== undefined) {
+      const request = { sql: statements[0], context, actions };
+      setLast({ subject, results: outputs, rendered: await send("POST", "/rule_test/actions", request) });
+    }
   }
   return (
     <>

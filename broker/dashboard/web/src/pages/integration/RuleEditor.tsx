@@ -169,7 +169,7 @@ function Editor({ initial, sample, named }: { initial: Rule; sample?: Json; name
             <Card title={t("Test")}>
               <TestPane statements={[rule.sql]} actions={rule.actions.filter(Boolean)} sample={sample} />
             </Card>
-            {exists && <DryRun rule={rule} />}
+            {exists && <DryRun key={rule.sql} rule={rule} />}
           </div>
         )}
       </div>
