@@ -35,6 +35,15 @@ export async function approve(verb: string, content: ReactNode) {
   if (!yes) throw new Cancelled();
 }
 
+/** Shows `text` during a slow step before a change. Throws `Cancelled` if the user closes the change's form meanwhile. */
+export async function prepare<T>(text: string, step: Promise<T>): Promise<T> {
+  const form = dialog.get();
+  notify(text);
+  const result = await step.finally(() => toast.get()?.text === text && toast.set(null));
+  if (form && dialog.get() !== form) throw new Cancelled();
+  return result;
+}
+
 onOpenAccess((warning) => approve(t("Open the broker"), <b>{warning}</b>));
 
 /** Runs a change, reports its failure, and reloads what is on screen. */

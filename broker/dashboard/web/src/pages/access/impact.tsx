@@ -3,7 +3,7 @@ import { ApiError, messageOf, send, type Schemas } from "../../api/client";
 import { t } from "../../locale/translate";
 import { count } from "../../ui/format";
 import { Banner, Facts, Mono } from "../../ui/layout";
-import { approve } from "../../ui/overlays";
+import { approve, prepare } from "../../ui/overlays";
 
 export const SOURCES = "/authorization/sources";
 
@@ -81,7 +81,7 @@ function Counts({ impact, change }: { impact: Impact; change: Schemas["AccessCha
 
 /** Asks, unless there is neither a connected client nor a warning. */
 export async function approveChange(change: Schemas["AccessChange"], warning?: string, verb = t("Apply")) {
-  const effect = await send<Impact>("POST", "/authorization/preview", change).then(
+  const preview = send<Impact>("POST", "/authorization/preview", change).then(
     (impact) =>
       (impact.clients + impact.publishers > 0 || isPartial(impact)) && <Counts impact={impact} change={change} />,
     (error: unknown) => {
@@ -92,6 +92,7 @@ export async function approveChange(change: Schemas["AccessChange"], warning?: s
       );
     },
   );
+  const effect = await prepare(t("Checking the effect on connected clients"), preview);
   if (effect || warning)
     await approve(
       verb,
