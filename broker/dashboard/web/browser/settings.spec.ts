@@ -185,3 +185,17 @@ test("access keys show whom they would cut off, also when they are reset", async
   await answer(page, "Apply", "revoked2 / 2Affected clients1 / 2", "Cancel");
   expect((await broker.api("GET", "/subscriptions")).data).toHaveLength(2);
 });
+
+test("Undo after a conflict restores the value that the save replaced", async ({ page, broker }) => {
+  const key = "mqtt.max_inflight";
+  await open(page, broker, `/settings?search=${key}`);
+  await button(page, "Edit").first().click();
+  await fill(page, { Value: "60" });
+  await broker.api("PUT", "/configs", { [key]: 40 });
+  await save(page);
+  await expect(page.getByText("Someone else has changed this")).toBeVisible();
+  await save(page);
+  await button(page, "Undo").click();
+  await expect(page.getByRole("dialog")).toHaveCount(0);
+  expect(broker.command("config", "get", key)).toBe("40");
+});

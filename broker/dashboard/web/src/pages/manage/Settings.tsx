@@ -18,7 +18,7 @@ import { Empty, Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
 import { approveChange } from "../access/impact";
 import { applyFile } from "./applyFile";
-import { declarations, listFields, plainDescription } from "./keys";
+import { declarations, isInList, listFields, plainDescription } from "./keys";
 import { SectionIndex, sectionOf, sectionTitle } from "./sections";
 
 const ACCESS_KEY =
@@ -135,14 +135,18 @@ function valueField({ key, declared }: Row, value: unknown): Field {
 function edit(row: Row) {
   const { key, declared } = row;
   const old = latest(row);
+  const readRow = async () => (await readRows().catch(() => [])).find((it) => it.key === key);
   let saved = row;
+  let replaced = old;
   async function submit({ value = "" }: Json, draft: object) {
+    // After a conflict, this is someone else's value.
+    replaced = latest(await readRow()) ?? old;
     const report = await change(key, value, row, draft);
     // Undo takes back this value, and not a later one of someone else.
-    saved = (await readRows().catch(() => [])).find((it) => it.key === key) ?? { key };
+    saved = (await readRow()) ?? { key };
     return report;
   }
-  const undo = () => perform(() => restore(saved, old).then(closeDialog), t("Done"));
+  const undo = () => perform(() => restore(saved, replaced).then(closeDialog), t("Done"));
   openForm(key, {
     single: true,
     intro: declared?.description,
@@ -156,7 +160,7 @@ function edit(row: Row) {
           {declared?.needs_restart && <Banner tone="warn">{t("This setting takes effect at the next start.")}</Banner>}
           <Details>{(report as Schemas["ConfigReport"]).message}</Details>
           <div className="row end">
-            {canRestore(old) && <Command label={t("Undo")} onClick={undo} />}
+            {canRestore(replaced) && <Command label={t("Undo")} onClick={undo} />}
             <Command primary label={t("Done")} onClick={closeDialog} />
           </div>
         </>,
@@ -184,6 +188,7 @@ function Values({ row: { key, current, waiting } }: { row: Row }) {
 
 function controls(row: Row) {
   const { key, current, waiting } = row;
+  if (isInList(key)) return null;
   // Only editing the file takes back a change of the file.
   const isDiscardable =
     waiting && [current, waiting.pending].some((value) => value?.origin.kind === "change") && canRestore(current);
@@ -247,6 +252,9 @@ function Section({ name, rows }: { name: string; rows: Row[] }) {
               <>
                 <Mono>{row.key}</Mono>
                 <div className="muted">{row.declared?.description}</div>
+                {isInList(row.key) && (
+                  <div className="muted">{t("Part of a list. Change the list on its own page, or apply a file.")}</div>
+                )}
               </>
             ),
             "wrap",

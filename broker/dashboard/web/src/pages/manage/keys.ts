@@ -13,6 +13,9 @@ export function listFields(keys: { key: string }[]) {
   return [...lists].map(([key, fields]) => ({ key, fields: [...fields].join(", ") }));
 }
 
+/** The API changes a list only as a whole. */
+export const isInList = (key: string) => /\[\d+\]/.test(key.replace(/"[^"]*"/g, ""));
+
 /** Finds the declaration of a key, or else of the document that contains it. */
 export function declarations<K extends { key: string }>(keys: K[]) {
   const patterns = keys.map((declared) => {
