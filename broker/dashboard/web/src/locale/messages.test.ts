@@ -79,3 +79,8 @@ test("nested sentences are translated, but names and the text of third parties a
   );
   expect(translate("ERROR: cannot cast from text to integer")).toBeUndefined();
 });
+
+test("a setting of single sign-on is refused in Chinese", () => {
+  expect(translate("`dashboard.sso.clientid`: is required with `issuer`")).toContain("必填项");
+  expect(translate("must be the dashboard's address, such as `https://mqtt.example.org`")).toContain("地址");
+});
