@@ -16,6 +16,9 @@ TOOLS=${XDG_CACHE_HOME:-$HOME/.cache}/skein/tools
 # Where `setup` puts cargo-nextest if the machine has none.
 PATH="$PATH:$TOOLS/nextest/bin"
 
+# Where `setup` links Python and Node.js if the machine's are too old.
+PATH="$TOOLS/bin:$PATH"
+
 export ROOT PATH CARGO_TARGET_DIR TOOLS
 
 workspace_version() {

@@ -79,7 +79,7 @@ pub(crate) fn run(options: &BridgeOptions) -> Result<()> {
 /// Messages per second to `target`, or to offline sessions, on a fresh broker.
 fn throughput(bench: &Bench, target: Option<Target>, seconds: u32) -> Result<f64> {
     target.map(Target::clear).transpose()?;
-    let broker = bench.start(&skein(&target.map(Target::config).unwrap_or_default())?)?;
+    let broker = bench.start(&skein(&target.map_or_default(Target::config))?)?;
     match target {
         Some(target) => target.await_connection(&broker, &bench.interrupt)?,
         None => Client::create_offline_subscribers(broker.address, PUBLISHERS)?,

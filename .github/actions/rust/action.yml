@@ -7,7 +7,7 @@ runs:
     - shell: bash
       env:
         # The `rust-version` of Cargo.toml, so that the workflows test the oldest supported compiler.
-        VERSION: 1.95.0
+        VERSION: 1.100.1
       run: |
         rustup toolchain install "$VERSION" --profile minimal --component rustfmt,clippy --no-self-update
         echo "RUSTUP_TOOLCHAIN=$VERSION" >>"$GITHUB_ENV"

@@ -79,7 +79,7 @@ fn inputs<'a>(name: &'a str, acl_request: Option<&'a AclRequest>) -> TemplateVal
     TemplateValues {
         client: name,
         username: Some(name),
-        password: Some(name).filter(|_| acl_request.is_none()),
+        password: acl_request.is_none().then_some(name),
         peer: ([192, 0, 2, 1], 5000).into(),
         acl_request,
         attributes: None,
@@ -157,7 +157,7 @@ fn no_name_is_a_part_of_a_statement() {
             let expected = format!("SELECT a FROM t WHERE {names} OR c = {third}");
             for name in attempts() {
                 let acl_request = publish(&name);
-                let acl_request = Some(&acl_request).filter(|_| purpose == Purpose::Authorization);
+                let acl_request = (purpose == Purpose::Authorization).then_some(&acl_request);
                 let Some(Request::Sql(request)) = template.fill(&inputs(&name, acl_request)) else {
                     assert!(name.contains('\0'), "no request for {name:?}");
                     continue;

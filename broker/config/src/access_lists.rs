@@ -38,7 +38,7 @@ fn items(node: &Node, path: &[&str]) -> Vec<Value> {
         (Content::List(items), []) => items.iter().cloned().map(json).collect(),
         (Content::Object(fields), [name, rest @ ..]) => {
             let field = fields.get(*name);
-            field.map(|node| items(node, rest)).unwrap_or_default()
+            field.map_or_default(|node| items(node, rest))
         }
         (Content::List(_) | Content::Object(_) | Content::Scalar(_), _) => Vec::new(),
     }

@@ -121,8 +121,7 @@ fn write_row(page: &mut String, key: &Key) {
     let range = key
         .range
         .as_ref()
-        .map(|range| format!("; {range}"))
-        .unwrap_or_default();
+        .map_or_default(|range| format!("; {range}"));
     let applies = restart_reason(&key.path).map(|reason| format!(" **Restart:** {reason}"));
     let applies = applies.unwrap_or_default();
     let Key {

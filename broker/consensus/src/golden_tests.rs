@@ -6,9 +6,7 @@
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, TransferLeaderResponse, VoteResponse,
-};
+use openraft::raft::{SnapshotResponse, TransferLeaderResponse, VoteResponse};
 use openraft::type_config::alias::EntryOf;
 use scripts_golden::{Samples, assert_every_variant};
 use serde::Serialize;
@@ -18,6 +16,7 @@ use shard_replication::{Command, MapDelta, PartitionMap};
 
 use crate::group::Status;
 use crate::map::MapChange;
+use crate::network::AppendReply;
 use crate::network::{MemberRequest, Request};
 use crate::raft::Change;
 use crate::{Parent, State, Types};
@@ -302,11 +301,11 @@ fn responses_match_their_samples() {
         ("append-higher-vote", json!({"HigherVote": vote()})),
     ];
     assert_every_variant!(
-        appends.map(|(name, it)| response::<AppendEntriesResponse<Types>>(samples, name, &it)),
-        AppendEntriesResponse::Success,
-        AppendEntriesResponse::PartialSuccess(_),
-        AppendEntriesResponse::Conflict,
-        AppendEntriesResponse::HigherVote(_)
+        appends.map(|(name, it)| response::<AppendReply>(samples, name, &it)),
+        AppendReply::Success,
+        AppendReply::PartialSuccess(_),
+        AppendReply::Conflict,
+        AppendReply::HigherVote(_)
     );
     for (name, value) in [
         ("transfer", json!({"Ok": null})),

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, VoteOf};
+use openraft::type_config::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, VoteOf};
 use openraft::{RaftNetworkFactory, RaftNetworkV2, Snapshot};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -52,6 +52,44 @@ pub(crate) enum MemberRequest {
     Retire(u64),
     /// To the leader: the configuration of a joining node, which replaces the group's if it prevails.
     Adopt(Box<(Status, Arc<State>)>),
+}
+
+/// The reply to [`MemberRequest::Append`].
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) enum AppendReply {
+    Success,
+    /// The entries up to this one are accepted.
+    PartialSuccess(Option<LogIdOf<Types>>),
+    /// The entry before them is missing.
+    Conflict,
+    HigherVote(VoteOf<Types>),
+}
+
+impl AppendReply {
+    /// A follower accepts all entries or none.
+    fn of(result: AppendResult<Types>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+
+    /// Its meaning for a request whose entries follow `previous` and end with `last`. `None` if it cannot answer that request.
+    fn into_result(
+        self,
+        previous: Option<LogIdOf<Types>>,
+        last: Option<LogIdOf<Types>>,
+    ) -> Option<AppendResult<Types>> {
+        match self {
+            Self::Success => Some(Ok(last)),
+            Self::PartialSuccess(id) => (previous..=last).contains(&id).then_some(Ok(id)),
+            Self::Conflict => {
+                previous.map(|log_id| Err(AppendError::Conflict { log_id, hint: None }))
+            }
+            Self::HigherVote(vote) => Some(Err(AppendError::HigherVote(vote))),
+        }
+    }
 }
 
 impl Request {
@@ -101,7 +139,7 @@ impl MemberRequest {
         match self {
             Self::Append(request) => {
                 validate_entries(request.prev_log_id, &request.entries)?;
-                json(raft.append_entries(request).await)
+                json(raft.append_entries(request).await.map(AppendReply::of))
             }
             Self::PreVote(request) => json(raft.pre_vote(request).await),
             Self::Vote(request) => json(raft.vote(request).await),
@@ -182,8 +220,11 @@ impl RaftNetworkV2<Types> for Connection {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        Ok(self.call(MemberRequest::Append(request), &option).await?)
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let (previous, last) = (request.prev_log_id, request.last_log_id());
+        let reply: AppendReply = self.call(MemberRequest::Append(request), &option).await?;
+        let result = reply.into_result(previous, last);
+        Ok(result.ok_or_else(|| Unreachable::from_string("the reply does not fit the request"))?)
     }
 
     async fn vote(
@@ -219,5 +260,29 @@ impl RaftNetworkV2<Types> for Connection {
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let request = MemberRequest::Snapshot(vote, snapshot.meta, snapshot.snapshot);
         Ok(self.call(request, &option).await?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_reply_to_an_append_counts_only_if_it_fits_the_request() {
+        let id = |index: u64| {
+            let id = json!({"leader_id": {"term": 1, "node_id": 7}, "index": index});
+            Some(serde_json::from_value(id).unwrap())
+        };
+        let result = |reply: AppendReply, previous| reply.into_result(previous, id(6));
+        assert_eq!(result(AppendReply::Success, id(4)), Some(Ok(id(6))));
+        assert_eq!(
+            result(AppendReply::PartialSuccess(id(5)), id(4)),
+            Some(Ok(id(5)))
+        );
+        assert_eq!(result(AppendReply::PartialSuccess(id(7)), id(4)), None);
+        assert!(matches!(result(AppendReply::Conflict, id(4)), Some(Err(_))));
+        assert_eq!(result(AppendReply::Conflict, None), None);
     }
 }

@@ -53,7 +53,7 @@ pub(crate) fn header() -> Vec<u8> {
 
 pub(crate) fn encode(row: &Row) -> RowBytes {
     let mut bytes = [0; ROW_BYTES];
-    for (position, value) in bytes.chunks_exact_mut(8).zip(row) {
+    for (position, value) in bytes.as_chunks_mut::<8>().0.iter_mut().zip(row) {
         position.copy_from_slice(&value.to_le_bytes());
     }
     let (content, checksum) = bytes.split_at_mut(ROW_BYTES - 8);

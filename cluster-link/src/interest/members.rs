@@ -82,7 +82,7 @@ impl Pattern {
 }
 
 const fn rounded(count: u32) -> u32 {
-    let low = (u32::BITS - count.leading_zeros()).saturating_sub(5);
+    let low = count.bit_width().saturating_sub(5);
     count >> low << low
 }
 

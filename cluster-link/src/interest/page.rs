@@ -135,7 +135,7 @@ impl Page {
 
 /// Bits that a number needs.
 pub(super) const fn bits_of(number: u64) -> u32 {
-    u64::BITS - number.leading_zeros()
+    number.bit_width()
 }
 
 /// A mask of the low `bits` bits, which must be fewer than 64.

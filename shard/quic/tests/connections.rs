@@ -347,7 +347,7 @@ fn a_retry_token_survives_overload_until_it_expires() {
         };
         let full = EndpointSettings {
             handshakes_max: 0,
-            ..open.clone()
+            ..open
         };
         let patient = EndpointSettings {
             handshake_timeout: Duration::from_mins(10),

@@ -100,7 +100,7 @@ impl Log {
     /// The ID of the entry at `index`, from the last trimmed one to the last.
     pub(crate) fn id(&self, index: LogIndex) -> LogId {
         let start = self.epochs.iter().rfind(|start| start.index <= index);
-        let epoch = start.map(|start| start.epoch).unwrap_or_default();
+        let epoch = start.map_or_default(|start| start.epoch);
         LogId { epoch, index }
     }
 

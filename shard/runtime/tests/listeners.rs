@@ -145,7 +145,7 @@ fn a_unix_socket_is_a_listener() {
     running.listeners.change(plans).unwrap();
     let bound = running.listeners.bound();
     assert_eq!(bound[1].address, ListenAddress::Unix(path.clone()));
-    for client in [b'a', b'b', b'c', b'd'] {
+    for client in *b"abcd" {
         let mut stream = UnixStream::connect(&path).unwrap();
         let connect = [
             0x10, 13, 0, 4, b'M', b'Q', b'T', b'T', 4, 2, 0, 0, 0, 1, client,

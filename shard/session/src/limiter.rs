@@ -129,7 +129,7 @@ impl SharedLimiter {
         let (order, now) = (Ordering::Relaxed, now.as_nanos());
         let cost = nanos(units, rate);
         let taken = |full_at: u64| Some(full_at.max(now).saturating_add(cost));
-        let (Ok(full_at) | Err(full_at)) = self.0.fetch_update(order, order, taken);
+        let (Ok(full_at) | Err(full_at)) = self.0.try_update(order, order, taken);
         let needed = nanos(units.min(rate.burst), rate);
         let passes_at = full_at.saturating_add(needed);
         let passes_at = passes_at.saturating_sub(nanos(rate.burst, rate));

@@ -100,7 +100,7 @@ fn speed(arguments: &[&str], field: usize) -> f64 {
     command
         .args(["speed", "-mr", "-seconds", "1"])
         .args(arguments);
-    let report = command.output().map(|it| it.stdout).unwrap_or_default();
+    let report = command.output().map_or_default(|it| it.stdout);
     let report = String::from_utf8_lossy(&report);
     let line = report.lines().find(|line| line.starts_with("+F"));
     let number = line.and_then(|line| line.split(':').nth(field)?.parse().ok());

@@ -296,7 +296,7 @@ impl RouteVersions {
     /// When any shard last heard from a node: see [`Self::set_heard`].
     #[must_use]
     pub fn heard_at(&self, node: Peer) -> Instant {
-        let shards = self.heard.chunks_exact(PEERS_MAX);
+        let shards = self.heard.as_chunks::<PEERS_MAX>().0.iter();
         let heard = shards.filter_map(|nodes| nodes.get(usize::from(node.0)));
         let last = heard.map(|heard| heard.load(Ordering::Relaxed)).max();
         last.map_or(Instant::ZERO, Instant::from_nanos)

@@ -205,7 +205,7 @@ pub struct Enqueue {
 }
 
 /// A message's queue entries. Most messages have one, which needs no allocation of its own.
-pub type Recipients = SmallVec<[Queued; 1]>;
+pub type Recipients = SmallVec<Queued, 1>;
 
 /// A message's entry in one session's queue.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -159,13 +159,13 @@ mod tests {
         for size in 1..40 {
             for at in 0..size {
                 let mut bytes = vec![b'x'; size];
-                for wildcard in [b'+', b'#'] {
+                for wildcard in *b"+#" {
                     bytes[at] = wildcard;
                     assert_eq!(TopicRef::from_bytes(&bytes), Err(TopicError::Wildcard));
                     let text = core::str::from_utf8(&bytes).expect("ASCII");
                     assert_eq!(TopicRef::new(text), Err(TopicError::Wildcard));
                 }
-                for other in [b'"', b'$', b'*', b',', b'3', b';'] {
+                for other in *b"\"$*,3;" {
                     bytes[at] = other;
                     assert!(TopicRef::from_bytes(&bytes).is_ok(), "{at} of {size}");
                 }

@@ -165,7 +165,7 @@ mod tests {
     fn found(text: &str) -> Vec<(usize, String, usize, bool)> {
         let rules = parse_rules(text).expect("valid");
         let row = |it: Shadowed<'_>| {
-            let topic = it.topic.map(ToString::to_string).unwrap_or_default();
+            let topic = it.topic.map_or_default(ToString::to_string);
             (it.rule, topic, it.by, it.still_matches)
         };
         shadowed_rules(&rules).map(row).collect()

@@ -93,11 +93,7 @@ impl HeadTemplate {
         let uri = Uri::try_from(String::from(self.url(output)?));
         let uri = uri.map_err(|error| format!("the URL is invalid: {error}"))?;
         Ok(Arc::new(Head {
-            target: uri
-                .into_parts()
-                .path_and_query
-                .map(Uri::from)
-                .unwrap_or_default(),
+            target: uri.into_parts().path_and_query.map_or_default(Uri::from),
             is_json: is_json(&headers),
             headers,
         }))

@@ -291,7 +291,7 @@ fn handle_event(event: &Event<'_>, incoming: &mut VecDeque<Incoming>) -> Option<
 
 /// A reason code with the broker's own text.
 pub(super) fn reason(code: ReasonCode, text: Option<&str>) -> String {
-    let text = text.map(|text| format!(": {text}")).unwrap_or_default();
+    let text = text.map_or_default(|text| format!(": {text}"));
     format!("{code:?} (0x{:02X}){text}", code.byte())
 }
 

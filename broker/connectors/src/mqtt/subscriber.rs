@@ -490,7 +490,7 @@ async fn changed(pool: &Pool, duty: impl Fn() -> Duty, current: Duty) {
 
 fn placement(pool: &Pool) -> Placement {
     let current = pool.identity.placement.as_ref();
-    current.map(|it| it.borrow().clone()).unwrap_or_default()
+    current.map_or_default(|it| it.borrow().clone())
 }
 
 fn acknowledge(link: &mut Link, packet_ids: Vec<PacketId>) {

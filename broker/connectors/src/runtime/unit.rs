@@ -145,7 +145,7 @@ impl Unit {
         previous: Option<Self>,
         host: &Arc<dyn Host>,
     ) -> Self {
-        let mut inherited = previous.map(|unit| unit.inherited).unwrap_or_default();
+        let mut inherited = previous.map_or_default(|unit| unit.inherited);
         let slot =
             slot.unwrap_or_else(|| Arc::new(ConnectionSlot::new(Arc::clone(task.connector()))));
         let worker = match &task {
@@ -251,11 +251,7 @@ impl Unit {
                 ..Metrics::default()
             };
         });
-        inherited.baseline = inherited
-            .buffer
-            .as_ref()
-            .map(|it| it.depth())
-            .unwrap_or_default();
+        inherited.baseline = inherited.buffer.as_ref().map_or_default(|it| it.depth());
     }
 
     /// Updates rates and alarms, `elapsed` after the last time.

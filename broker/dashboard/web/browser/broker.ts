@@ -34,7 +34,6 @@ async function canBind(port: number): Promise<boolean> {
 
 /**
  * Reserves ports until this process ends, each by binding an abstract Unix socket.
- * Node.js 20 pads the name with zeros, so there the Rust and Python tests do not see the reservation.
  */
 export async function freePorts(count: number): Promise<number[]> {
   const ports: number[] = [];

@@ -18,6 +18,12 @@ pub(crate) const COMMON_NAME: u32 = 11;
 pub(crate) const FIRST_ARGUMENT: u32 = 16;
 
 /// The host checks every range. Only `read` and `setting` write to memory.
+#[allow(
+    unknown_lints,
+    invalid_runtime_symbol_definitions,
+    suspicious_runtime_symbol_definitions,
+    reason = "`read` and `write` come from the module `skein`, not from the C library"
+)]
 pub(crate) mod host {
     #[link(wasm_import_module = "skein")]
     unsafe extern "C" {

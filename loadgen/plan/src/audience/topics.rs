@@ -82,7 +82,7 @@ impl Topics {
     pub(super) fn matching(&self, filter: FilterRef<'_>) -> RangeSet {
         if !filter.is_wildcard() {
             let found = self.streams.get(filter.as_str());
-            return found.map(|(_, set)| set.clone()).unwrap_or_default();
+            return found.map_or_default(|(_, set)| set.clone());
         }
         let (prefix, _) = filter.literal_prefix();
         let from = self

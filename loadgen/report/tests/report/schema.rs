@@ -167,10 +167,10 @@ fn schema_violations_are_detected() {
 fn a_report_round_trips_and_unknown_fields_are_ignored() {
     let report = simulated::report();
     let text = report.to_json();
-    assert!(Report::from_json(&text).unwrap() == report);
+    assert_eq!(Report::from_json(&text).unwrap(), report);
     let newer = text.replacen("\"run\": {", "\"run\": {\n    \"colour\": \"blue\",", 1);
-    assert!(newer != text);
-    assert!(Report::from_json(&newer).unwrap() == report);
+    assert_ne!(newer, text);
+    assert_eq!(Report::from_json(&newer).unwrap(), report);
 }
 
 #[test]

@@ -160,7 +160,7 @@ fn pairs_have_channels_of_their_own_and_others_share_one() {
             3 + 2 + 14 + 2 + 256
         };
         let sources = relay.greetings.values().filter(|greeting| greeting.source);
-        assert!(sources.clone().count() == 4);
+        assert_eq!(sources.clone().count(), 4);
         assert!(
             sources
                 .clone()

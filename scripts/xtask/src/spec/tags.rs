@@ -78,7 +78,7 @@ fn ids_in_name(name: &str, version: &str) -> impl Iterator<Item = String> {
         let section = format!("{chapter}.{section}.{part}");
         ids.push(format!("{section}-{number}"));
         if more.len().is_multiple_of(4) {
-            let groups = more.chunks_exact(4);
+            let groups = more.as_chunks::<4>().0.iter();
             ids.extend(groups.map(|id| format!("{}.{}.{}-{}", id[0], id[1], id[2], id[3])));
         } else {
             ids.extend(more.iter().map(|number| format!("{section}-{number}")));

@@ -120,7 +120,7 @@ impl ConnectionLimiter {
     ) -> Result<(), Refused> {
         let order = Ordering::Relaxed;
         let one_more = |count: u32| (count < connections_max).then(|| count + 1);
-        let admitted = self.connections.fetch_update(order, order, one_more);
+        let admitted = self.connections.try_update(order, order, one_more);
         if admitted.is_err() {
             return Err(Refused::Connections);
         }

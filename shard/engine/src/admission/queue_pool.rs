@@ -96,7 +96,7 @@ impl PoolMember {
     /// Returns the former debt. It writes only a change, so that a node with room shares the cache line.
     fn change_debt(&self, change: impl Fn(u64) -> u64) -> u64 {
         let changed = |debt| Some(change(debt)).filter(|it| *it != debt);
-        let (Ok(former) | Err(former)) = self.pool.debt.fetch_update(Relaxed, Relaxed, changed);
+        let (Ok(former) | Err(former)) = self.pool.debt.try_update(Relaxed, Relaxed, changed);
         former
     }
 

@@ -228,14 +228,14 @@ impl Tenant {
         let (order, held) = (Ordering::Relaxed, self.level(TenantLevel::DelayedMessages));
         let max = self.settings().delayed_messages_max;
         let one_more = |count: u64| (held + count < max).then(|| count + 1);
-        let reserved = self.delayed_elsewhere.fetch_update(order, order, one_more);
+        let reserved = self.delayed_elsewhere.try_update(order, order, one_more);
         reserved.is_ok()
     }
 
     /// Ends a reservation, because its message is stored on this node or has failed.
     pub(crate) fn release_delayed(&self) {
         let (order, reserved) = (Ordering::Relaxed, &self.delayed_elsewhere);
-        _ = reserved.fetch_update(order, order, |count| count.checked_sub(1));
+        _ = reserved.try_update(order, order, |count| count.checked_sub(1));
     }
 
     /// The current number of connections.
@@ -399,7 +399,7 @@ impl TenantPermit {
         let (order, limit) = (Ordering::Relaxed, self.tenant.settings().subscriptions_max);
         let one_more = |count: u32| (count < limit).then(|| count + 1);
         let all = &self.tenant.subscriptions;
-        let is_added = all.fetch_update(order, order, one_more).is_ok();
+        let is_added = all.try_update(order, order, one_more).is_ok();
         self.subscriptions.fetch_add(is_added.into(), order);
         is_added
     }

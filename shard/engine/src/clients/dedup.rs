@@ -47,9 +47,7 @@ fn subset_with_xor(all: u64, hashes: &[u64]) -> Vec<u64> {
         chosen.filter_map(move |(bit, hash): (u32, _)| (choice >> bit & 1 == 1).then_some(*hash))
     };
     let choice = (1..1 << hashes.len()).find(|choice| some(*choice).fold(0, |a, b| a ^ b) == all);
-    choice
-        .map(|choice| some(choice).collect())
-        .unwrap_or_default()
+    choice.map_or_default(|choice| some(choice).collect())
 }
 
 #[cfg(test)]

@@ -149,7 +149,7 @@ impl RetainedReplay {
         let latest = times
             .filter(|at| self.started_at < *at && *at <= now)
             .max()?;
-        Some(latest + LIVE_COPY_WAIT).filter(|_| self.superseded.len() < SUPERSEDED_MAX)
+        (self.superseded.len() < SUPERSEDED_MAX).then_some(latest + LIVE_COPY_WAIT)
     }
 }
 

@@ -63,8 +63,7 @@ impl Lifecycle {
     fn epochs(&self) -> &[StreamEpoch] {
         self.metadata
             .as_ref()
-            .map(|it| it.epochs.as_slice())
-            .unwrap_or_default()
+            .map_or_default(|it| it.epochs.as_slice())
     }
 
     /// The number of the current epoch.

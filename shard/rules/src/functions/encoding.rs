@@ -192,7 +192,12 @@ fn base64_decode<'a>(call: &Call<'a>) -> Result<Value<'a>> {
 fn hex<'a>(call: &Call<'a>, prefix: &[u8], data: &[u8], digits: &[u8; 16]) -> Result<Value<'a>> {
     let text = call.cx.allocate(prefix.len() + 2 * data.len())?;
     text[..prefix.len()].copy_from_slice(prefix);
-    for (pair, &byte) in text[prefix.len()..].chunks_exact_mut(2).zip(data) {
+    for (pair, &byte) in text[prefix.len()..]
+        .as_chunks_mut::<2>()
+        .0
+        .iter_mut()
+        .zip(data)
+    {
         pair[0] = digits[usize::from(byte >> 4)];
         pair[1] = digits[usize::from(byte & 0xf)];
     }

@@ -76,7 +76,7 @@ pub(crate) fn restore(
     now: Instant,
 ) -> Result<RestoreCounts, StartError> {
     let count = engines.len();
-    let placement = engines.first().map(Engine::placement).unwrap_or_default();
+    let placement = engines.first().map_or_default(Engine::placement);
     let requests = source.requests()?;
     let (senders, batches): (Vec<_>, Vec<_>) = engines
         .iter()

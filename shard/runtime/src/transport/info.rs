@@ -124,8 +124,7 @@ impl TransportSettings {
     /// What a connection keeps of its certificate chain.
     pub(crate) fn serials(&self, certificate: &ClientCertificate) -> ChainSerials {
         let tls = self.tls.as_ref();
-        tls.map(|it| ChainSerials::new(certificate, &it.current()))
-            .unwrap_or_default()
+        tls.map_or_default(|it| ChainSerials::new(certificate, &it.current()))
     }
 
     fn build_info(

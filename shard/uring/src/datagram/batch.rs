@@ -33,7 +33,11 @@ impl Batch {
         let (mut messages, mut iovecs): ([libc::mmsghdr; Self::SIZE], [libc::iovec; Self::SIZE]) =
             unsafe { core::mem::zeroed() };
         let messages = &mut messages[..wanted];
-        let buffers = self.memory.chunks_exact_mut(DATAGRAM_BUFFER_BYTES);
+        let buffers = self
+            .memory
+            .as_chunks_mut::<DATAGRAM_BUFFER_BYTES>()
+            .0
+            .iter_mut();
         for ((message, iovec), buffer) in messages.iter_mut().zip(&mut iovecs).zip(buffers) {
             let (control, rest) = buffer.split_at_mut(CONTROL_BYTES);
             let (address, payload) = rest.split_at_mut(ADDRESS_BYTES);
@@ -60,7 +64,7 @@ impl Batch {
         // The error is either `EAGAIN` or a pending error of an earlier send, which this call
         // clears.
         let received = usize::try_from(received).unwrap_or(0);
-        let buffers = self.memory.chunks_exact(DATAGRAM_BUFFER_BYTES);
+        let buffers = self.memory.as_chunks::<DATAGRAM_BUFFER_BYTES>().0.iter();
         for (message, buffer) in messages[..received].iter().zip(buffers) {
             take(decode(message, buffer));
         }

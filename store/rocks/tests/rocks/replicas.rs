@@ -188,7 +188,7 @@ fn the_last_copy_gives_up_no_table_and_no_manifest() {
         let requested = damage_found_at(folder.path());
         let error = open_replica(folder.path()).expect_err("a file is missing");
         assert!(error.to_string().contains("skein data repair"), "{error}");
-        assert!(files(folder.path()) == before);
+        assert_eq!(files(folder.path()), before);
         assert_eq!(damage_found_at(folder.path()), requested);
         // The next start asks again.
         resolve(folder.path(), true).expect("the disk is writable");
@@ -245,7 +245,7 @@ fn the_action_buffers_of_a_node_are_never_deleted_with_its_store() {
         request_rebuild(folder.path());
         resolve(folder.path(), true).expect("the disk is writable");
         if damaged == Family::Buffers {
-            assert!(files(folder.path()) == before);
+            assert_eq!(files(folder.path()), before);
         } else {
             assert_emptied(folder.path());
             let (store, _ports) = start(&path, 1, Settings::default());

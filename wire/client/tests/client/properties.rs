@@ -67,9 +67,9 @@ impl Pair {
             ..Connack::default()
         });
         self.wires = [Vec::new(), Vec::new()];
-        for end in 0..2 {
+        for end in &mut self.ends {
             let mut ignored = Vec::new();
-            self.ends[end].connect(&connect, NOW, &mut ignored).unwrap();
+            end.connect(&connect, NOW, &mut ignored).unwrap();
         }
         for end in 0..2 {
             let mut bytes = Vec::new();

@@ -5,7 +5,6 @@ mod providers;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use base64::Engine as _;
 use proptest::prelude::*;
 use ring::hmac;
 use serde_json::json;

@@ -311,7 +311,7 @@ impl RecheckHandler<'_> {
                     continue;
                 }
             }
-            let since = Some(since).filter(|_| denied_so_far.is_none());
+            let since = denied_so_far.is_none().then_some(since);
             match self.decide(&principal, entitlement, &request, since) {
                 Permission::Allow => checked.allowed.extend(denied_so_far),
                 Permission::Deny | Permission::Disconnect => {

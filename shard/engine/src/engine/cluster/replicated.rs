@@ -285,8 +285,7 @@ impl Engine {
         self.cluster
             .replicated
             .as_ref()
-            .map(|it| it.stalls)
-            .unwrap_or_default()
+            .map_or_default(|it| it.stalls)
     }
 
     /// Sets whether the controller has excluded this node, which may be unable to get the map that says so.

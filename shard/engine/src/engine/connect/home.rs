@@ -46,10 +46,7 @@ impl Engine {
             return Step::Gone;
         };
         self.rings.take_slot(home);
-        let pending = connection
-            .pending
-            .map(|pending| *pending)
-            .unwrap_or_default();
+        let pending = connection.pending.map_or_default(|pending| *pending);
         let handover = Box::new(Handover {
             listener: connection.listener,
             peer: connection.peer.into(),

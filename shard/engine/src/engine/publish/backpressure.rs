@@ -91,7 +91,7 @@ impl BackpressureHandler<'_> {
                 block,
                 is_on: true,
             };
-            let zone = self.sessions.get(key).map(|it| it.zone).unwrap_or_default();
+            let zone = self.sessions.get(key).map_or_default(|it| it.zone);
             let deadline = now + self.settings.zone(zone).queue.slow_consumer_timeout;
             self.timers.arm_session(self.sessions, key, deadline);
             self.announce_block(&notice, out);

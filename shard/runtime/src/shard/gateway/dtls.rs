@@ -142,8 +142,7 @@ impl Shard {
         let certificate = peer.remote.dtls.as_ref().and_then(|it| it.certificate());
         let serials = certificate
             .as_ref()
-            .map(|it| settings.serials(it))
-            .unwrap_or_default();
+            .map_or_default(|it| settings.serials(it));
         let identity = peer.remote.dtls.as_ref().and_then(|session| {
             let by_key = session.identity().map(|it| settings.psk_info(it));
             by_key.or_else(|| Some(settings.certificate_info(certificate.as_ref()?)))

@@ -140,8 +140,7 @@ impl QueryHandler<'_> {
             username: session.username().map(Into::into),
             attributes: session
                 .grant()
-                .map(|grant| grant.attributes.clone())
-                .unwrap_or_default(),
+                .map_or_default(|grant| grant.attributes.clone()),
             mountpoint: session.mount().into(),
             connection: connection.ok_or_else(|| clock.at(session.detached_at)),
             last_address: self.clients.diagnostics.last_addresses().of(key),
