@@ -79,7 +79,7 @@ jobs:
           sudo prlimit --pid $$ --memlock=unlimited
           apt-get install --simulate ./artifacts/skein_*_"$ARCHITECTURE".deb
           dpkg-deb --extract artifacts/skein_*_"$ARCHITECTURE".deb installed
-          python3 -m venv venv
+          pipx run uv venv --seed venv
           venv/bin/pip install --quiet --requirement broker/server/tests/e2e/requirements.txt
           export PATH=$PWD/venv/bin:$PATH SKEIN_BIN=$PWD/installed/usr/bin/skein SKEIN_RELEASE=artifacts
           pytest -k "not $OTHER" broker/server/tests/e2e/test_release.py

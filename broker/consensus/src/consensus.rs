@@ -197,7 +197,6 @@ impl Consensus {
     }
 
     /// Answers a request that another node passed to [`Host::call`].
-    #[must_use]
     pub fn handle<'a>(&'a self, request: &'a [u8]) -> BoxFuture<'a, Vec<u8>> {
         Box::pin(self.respond(request))
     }

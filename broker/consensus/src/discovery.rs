@@ -76,8 +76,7 @@ impl Discovery {
         let roster = self
             .consensus
             .running()
-            .map(|running| running.roster())
-            .unwrap_or_default();
+            .map_or_default(|running| running.roster());
         self.poll(peers, &roster).await;
         let (shared, own) = (&self.consensus.0, self.consensus.status());
         let mut statuses = self.statuses();

@@ -67,11 +67,11 @@ pub(crate) enum AppendReply {
 
 impl AppendReply {
     /// A follower accepts all entries or none.
-    fn of(result: AppendResult<Types>) -> Self {
+    const fn of(result: &AppendResult<Types>) -> Self {
         match result {
             Ok(_) => Self::Success,
             Err(AppendError::Conflict { .. }) => Self::Conflict,
-            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(*vote),
         }
     }
 
@@ -139,7 +139,8 @@ impl MemberRequest {
         match self {
             Self::Append(request) => {
                 validate_entries(request.prev_log_id, &request.entries)?;
-                json(raft.append_entries(request).await.map(AppendReply::of))
+                let result = raft.append_entries(request).await;
+                json(result.as_ref().map(AppendReply::of))
             }
             Self::PreVote(request) => json(raft.pre_vote(request).await),
             Self::Vote(request) => json(raft.vote(request).await),

@@ -82,7 +82,7 @@ impl Integration {
     #[must_use]
     pub fn rule_dead_letter_depth(&self, id: &str) -> Depth {
         let queue = self.0.buffers.existing(&rule_buffer_name(id));
-        queue.map(|it| it.depth()).unwrap_or_default()
+        queue.map_or_default(|it| it.depth())
     }
 }
 

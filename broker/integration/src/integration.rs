@@ -133,26 +133,19 @@ impl Integration {
             let catalog = Arc::clone(&catalogs.borrow());
             buffers
                 .upgrade()
-                .map(|it| metrics::families(&catalog, &it))
-                .unwrap_or_default()
+                .map_or_default(|it| metrics::families(&catalog, &it))
         }));
         // The broker handle must not keep alive what owns it.
         let weak = Arc::downgrade(shared);
         let families = |shared: Arc<Shared>| crate::bridge_metrics::families(&shared.bridges);
-        broker.add_metrics(Box::new(move || {
-            weak.upgrade().map(families).unwrap_or_default()
-        }));
+        broker.add_metrics(Box::new(move || weak.upgrade().map_or_default(families)));
         let weak = Arc::downgrade(shared);
         let outcomes =
             |shared: Arc<Shared>| crate::outcomes::all(&shared.catalog(), &shared.bridges);
-        broker.add_outcomes(Box::new(move || {
-            weak.upgrade().map(outcomes).unwrap_or_default()
-        }));
+        broker.add_outcomes(Box::new(move || weak.upgrade().map_or_default(outcomes)));
         let weak = Arc::downgrade(shared);
         let backlog = |shared: Arc<Shared>| crate::bridge_metrics::backlog(&shared.bridges);
-        broker.set_backlog_source(Box::new(move || {
-            weak.upgrade().map(backlog).unwrap_or_default()
-        }));
+        broker.set_backlog_source(Box::new(move || weak.upgrade().map_or_default(backlog)));
         self.plugins().start(&broker);
         _ = shared.broker.set(broker.clone());
         tokio::spawn(placement::follow(Arc::clone(shared), broker));

@@ -18,7 +18,7 @@ pub(crate) fn gzip(bytes: &[u8]) -> Vec<u8> {
 pub(crate) fn read(bytes: &[u8]) -> Result<Package, PackageError> {
     _ = Package::read(bytes);
     let mut tar = bytes.to_vec();
-    for block in tar.chunks_exact_mut(512) {
+    for block in tar.as_chunks_mut::<512>().0 {
         if block[257..262] == *b"ustar" {
             block[148..156].fill(b' ');
             let sum: u32 = block.iter().copied().map(u32::from).sum();

@@ -86,7 +86,7 @@ pub(crate) fn transports(
 ) -> anyhow::Result<(Vec<TransportSettings>, Certificates)> {
     let mut certificates = Certificates {
         watched: Vec::new(),
-        tickets: former.map(|it| it.tickets.clone()).unwrap_or_default(),
+        tickets: former.map_or_default(|it| it.tickets.clone()),
     };
     certificates.watch_api(&config.api, former)?;
     certificates.watch_cluster(&config.cluster, former)?;

@@ -155,10 +155,7 @@ impl Target {
         let view = broker.cluster();
         let own = Self {
             name: broker.node().name,
-            key: view
-                .as_ref()
-                .map(|view| view.id.to_string())
-                .unwrap_or_default(),
+            key: view.as_ref().map_or_default(|view| view.id.to_string()),
             id: None,
             is_up: true,
         };

@@ -84,7 +84,7 @@ impl Merge {
                     sort(first, |step| step["time_stamp"].as_u64(), usize::MAX);
                 }
                 Self::Nodes => {
-                    let own = other.get_mut(0).map(Value::take).unwrap_or_default();
+                    let own = other.get_mut(0).map_or_default(Value::take);
                     let mut rows = first.as_array_mut().into_iter().flatten();
                     if let Some(row) =
                         rows.find(|row| row["node"] == own["node"] && row["version"].is_null())

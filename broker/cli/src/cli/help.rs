@@ -63,7 +63,7 @@ fn grouped(cli: Command) -> Command {
         _ = writeln!(template, "\n{style}{heading}:{style:#}");
         for name in names.split(' ') {
             let about = cli.find_subcommand(name).and_then(Command::get_about);
-            let about = about.map(ToString::to_string).unwrap_or_default();
+            let about = about.map_or_default(ToString::to_string);
             let summary = about.split(". ").next().unwrap_or_default();
             _ = writeln!(template, "  {name:16}{summary}");
         }

@@ -32,7 +32,7 @@ pub(super) fn import_emqx(
     broker.read("/api/v5/authorization/sources")?;
     let report = import_from_emqx(&mut |path, _| emqx.read(path), &mut |path, body| {
         let method = if body.is_some() { "POST" } else { "GET" };
-        let body = body.map(Value::to_string).unwrap_or_default();
+        let body = body.map_or_default(Value::to_string);
         match broker.request(method, &format!("/api/v5{path}"), &body) {
             Ok(reply) => Ok(serde_json::from_str(&reply).unwrap_or_default()),
             Err(CliError::Refused(why)) => Err(RequestError::Refused(why)),

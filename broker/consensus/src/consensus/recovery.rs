@@ -162,8 +162,7 @@ impl Consensus {
         let _replacing = self.0.replacing.lock().await;
         let mut state = self
             .running()
-            .map(|it| State::clone(&it.state()))
-            .unwrap_or_default();
+            .map_or_default(|it| State::clone(&it.state()));
         // Reset the creation times, so that the older cluster wins the merge when the node rejoins.
         let (founded_ms, founder) = (host.now_ms(), host.random());
         (state.since_ms, state.restored_ms) = (state.since_ms.and(Some(founded_ms)), None);

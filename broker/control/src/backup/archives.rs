@@ -126,7 +126,7 @@ impl Archives {
         Self {
             data_dir: data_dir.map(Path::to_owned),
             create_lock: Mutex::new(()),
-            schedule: Arc::new(data_dir.map(RestoreSchedule::open).unwrap_or_default()),
+            schedule: Arc::new(data_dir.map_or_default(RestoreSchedule::open)),
             planner: OnceLock::new(),
             confirmation: CopyConfirmation::default(),
         }

@@ -71,7 +71,7 @@ impl Alarms {
     /// Loads the alarms stored in `folder`, if any.
     pub(crate) fn open(folder: Option<&Path>, limits: Option<AlarmLimits>) -> Self {
         let file = folder.map(|folder| folder.join(FILE));
-        let table = file.as_deref().map(read).unwrap_or_default();
+        let table = file.as_deref().map_or_default(read);
         Self {
             limits: Mutex::new(limits),
             table: Arc::new(Mutex::new(table)),

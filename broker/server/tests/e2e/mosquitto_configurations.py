@@ -24,7 +24,7 @@ class Security:
     acl_file: str | None = None
 
     @classmethod
-    def draw(cls, random: Random) -> "Security":
+    def draw(cls, random: Random) -> Security:
         return cls(
             random.choice([None, False, True, True]),
             random.choice([None, *PASSWORD_FILES]),

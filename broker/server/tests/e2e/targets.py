@@ -274,7 +274,7 @@ class Bridge:
         name = "main" if section == "connectors" else self.name
         return json.loads(self.broker.get(f"/api/v5/{section or self.section}/{self.kind}:{name}{more}"))
 
-    def connected(self) -> "Bridge":
+    def connected(self) -> Bridge:
         until(lambda: self.state()["status"] == "connected", "it is connected", 30, pause=0.05)
         return self
 

@@ -86,7 +86,7 @@ def children(broker):
     lists = Path(f"/proc/{broker.process.pid}/task").glob("*/children")
     try:
         return [int(pid) for path in lists for pid in path.read_text().split()]
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         # A thread has ended meanwhile, and another one has its children.
         assert broker.process.poll() is None
         return children(broker)

@@ -47,7 +47,7 @@ def threads(broker: Broker, prefix: str) -> list[int]:
         try:
             if (task / "comm").read_text().startswith(prefix):
                 found.append(int(task.name))
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             pass
     return found
 

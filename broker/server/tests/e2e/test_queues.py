@@ -139,7 +139,7 @@ def grow_until_refused(broker, grow):
 def serves_a_new_client(broker):
     try:
         return broker.client("new").publish("u", "x", 1).code == 0x10
-    except (AssertionError, Closed):
+    except AssertionError, Closed:
         return False
 
 

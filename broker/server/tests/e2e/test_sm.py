@@ -67,7 +67,7 @@ def connects(port, context):
     try:
         with RawClient((HOST, port), kind="ssl", context=context) as client:
             client.connect("device")
-    except (Closed, ConnectionError, ssl.SSLError):
+    except Closed, ConnectionError, ssl.SSLError:
         return False
     return True
 

@@ -55,7 +55,7 @@ class Publisher:
         self.acknowledgements = b"".join(wire.ack(wire.PUBACK, it) for it in ids)
 
     def publish(self, first):
-        self.client.send(b"".join(map(bytes.__add__, self.heads, payloads(first))))
+        self.client.send(b"".join(map(bytes.__add__, self.heads, payloads(first), strict=False)))
         assert receive(self.client, 4 * WINDOW) == self.acknowledgements
 
 

@@ -62,7 +62,7 @@ def connects(port, kind, context):
     try:
         with RawClient((HOST, port), kind=kind, context=context) as client:
             client.connect("device")
-    except (Closed, OSError, AssertionError):
+    except Closed, OSError, AssertionError:
         return False
     return True
 

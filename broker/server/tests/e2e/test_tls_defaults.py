@@ -31,7 +31,7 @@ def admits(port, certificate=None):
     try:
         with RawClient((HOST, port), kind="ssl", context=transports.tls(certificate)) as client:
             client.connect("device")
-    except (ssl.SSLError, ConnectionError, Closed):
+    except ssl.SSLError, ConnectionError, Closed:
         return False
     return True
 

@@ -288,8 +288,7 @@ impl Request {
             settings: report
                 .settings
                 .as_object_mut()
-                .map(core::mem::take)
-                .unwrap_or_default(),
+                .map_or_default(core::mem::take),
         }
     }
 }

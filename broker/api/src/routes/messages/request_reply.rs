@@ -100,7 +100,7 @@ pub(crate) async fn send_request(
     TopicLimits::new(&context.broker).check(&request.topic)?;
     if request.wait == Some(false) || request.expiry.is_some() {
         // A request that another node has forwarded is recorded there.
-        let subjects = subjects.map(|it| it.0).unwrap_or_default();
+        let subjects = subjects.map_or_default(|it| it.0);
         let command = followed::send(&context, &namespace, &subjects, request).await?;
         return Ok((StatusCode::ACCEPTED, Json(command)).into_response());
     }

@@ -115,7 +115,7 @@ async fn find(broker: &BrokerHandle, topic: &str) -> Result<Vec<Topic>, Problem>
     }
     let local = is_local.then(|| broker.node().name);
     // A node's number is its index in the member list.
-    let members = cluster.map(|cluster| cluster.members).unwrap_or_default();
+    let members = cluster.map_or_default(|cluster| cluster.members);
     let remote = remote.into_iter().filter_map(|number| members.get(number));
     let nodes = local
         .into_iter()

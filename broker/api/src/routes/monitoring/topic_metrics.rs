@@ -92,7 +92,7 @@ impl TopicCounter {
     /// Loads the persisted filters, and resumes counting on the current runtime.
     pub(crate) fn open(broker: BrokerHandle, folder: Option<&Path>) -> Self {
         let file = folder.map(|folder| folder.join(FILE));
-        let text = file.as_deref().map(read).unwrap_or_default();
+        let text = file.as_deref().map_or_default(read);
         let filters = text.lines().filter_map(|line| filter(line).ok());
         let baseline = Baseline {
             created: time::now(),

@@ -139,7 +139,7 @@ impl Stream {
             is_ordered: queue.map(|it| it.is_ordered),
             dispatch_strategy: queue.map(|_| "round_robin".to_owned()),
             stats: stats.map(StreamState::from),
-            ..queue.map(Self::of_delivery).unwrap_or_default()
+            ..queue.map_or_default(Self::of_delivery)
         }
     }
 

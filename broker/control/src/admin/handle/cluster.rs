@@ -46,8 +46,7 @@ impl BrokerHandle {
             return cluster
                 .consensus
                 .applied()
-                .map(|applied| applied.state)
-                .unwrap_or_default();
+                .map_or_default(|applied| applied.state);
         }
         let data_dir = self.0.configuration.data_dir.clone();
         let mut own = read_changes(data_dir.clone()).await;

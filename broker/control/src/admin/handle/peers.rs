@@ -29,7 +29,7 @@ pub(super) struct Peers {
 impl Peers {
     pub(super) fn of(broker: &BrokerHandle) -> Self {
         let view = broker.cluster().filter(|view| !view.has_left);
-        let mut members = view.map(|view| view.members).unwrap_or_default();
+        let mut members = view.map_or_default(|view| view.members);
         members.retain(MemberView::is_expected);
         Self {
             broker: broker.clone(),

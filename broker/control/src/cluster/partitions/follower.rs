@@ -278,7 +278,7 @@ fn warn_of_too_few(before: Option<&PartitionMap>, map: &PartitionMap) {
 
 /// Logs how many partitions a map suspends and resumes, and how many are suspended then.
 fn log_suspensions(before: Option<&PartitionMap>, map: &PartitionMap) {
-    let before = before.map(PartitionMap::suspended).unwrap_or_default();
+    let before = before.map_or_default(PartitionMap::suspended);
     let after = map.suspended();
     if !after.is_subset(&before) {
         info!(

@@ -13,11 +13,7 @@ pub(super) struct DataLossReports(Vec<(PathBuf, String)>);
 impl DataLossReports {
     /// Only opening a database finds such damage, so the reports are read once.
     pub(super) fn read(data_dir: Option<&Path>) -> Self {
-        Self(
-            data_dir
-                .map(store_rocks::damage_reports)
-                .unwrap_or_default(),
-        )
+        Self(data_dir.map_or_default(store_rocks::damage_reports))
     }
 
     /// The alarm condition; `None` if every loss is acknowledged.

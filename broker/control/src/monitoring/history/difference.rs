@@ -10,7 +10,7 @@ use crate::shards::Snapshot;
 
 /// The sample for the time since `before`, or since startup. All shards must have responded.
 pub(crate) fn sample(before: Option<&Snapshot>, now: &Snapshot) -> Sample {
-    let old = before.map(Snapshot::counters).unwrap_or_default();
+    let old = before.map_or_default(Snapshot::counters);
     let (new, gauges) = (now.counters(), now.gauges());
     let since = |counter: fn(&Counters) -> u64| counter(&new).saturating_sub(counter(&old));
     // Exclude the CPU time of startup from the first sample.

@@ -141,6 +141,6 @@ def request(node, call: Call):
     except HTTPError as error:
         error.close()
         return "refused calls"
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return "interrupted calls"
     return "accepted calls"

@@ -250,9 +250,7 @@ impl Retained {
     /// A valid device ID is one topic level without wildcards, so it can't widen the filter.
     fn filter(template: &str, tenant: Option<&str>, id: &str) -> Result<TopicFilter, Problem> {
         let text = template.replace("${username}", "${clientid}");
-        let mount = tenant
-            .map(|it| format!("tenants/{it}/"))
-            .unwrap_or_default();
+        let mount = tenant.map_or_default(|it| format!("tenants/{it}/"));
         let text = format!("{mount}{}", text.replace("${clientid}", id));
         let filter = TopicFilter::try_from(text.as_str());
         filter.map_err(|error| Problem::bad_request(format!("`retained`: {error}")))

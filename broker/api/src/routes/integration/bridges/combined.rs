@@ -59,7 +59,7 @@ fn combine(mut bridge: Bridge, direction: &str, connectors: &[Bridge]) -> Bridge
     let connector = connectors
         .iter()
         .find(|it| it.kind == bridge.kind && Some(&*it.name) == name);
-    bridge.settings = connector.map(|it| it.settings.clone()).unwrap_or_default();
+    bridge.settings = connector.map_or_default(|it| it.settings.clone());
     if let Some(Value::Object(parameters)) = own.remove("parameters") {
         if bridge.kind == "mqtt" {
             own.insert(

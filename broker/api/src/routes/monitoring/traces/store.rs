@@ -66,7 +66,7 @@ impl StoredTrace {
 impl Traces {
     /// Loads the traces in `folder`, and resumes those that have not ended.
     pub(crate) fn open(broker: BrokerHandle, folder: Option<PathBuf>) -> Self {
-        let specs = folder.as_deref().map(read_all).unwrap_or_default();
+        let specs = folder.as_deref().map_or_default(read_all);
         let traces = Self(Arc::new(Inner {
             broker,
             folder,

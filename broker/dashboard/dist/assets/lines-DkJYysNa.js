@@ -1,2 +1,0 @@
-import{at as e,qt as t}from"./states-B_WeVcyd.js";async function n(n,r,i){let a=(await e(n,r)).body?.pipeThrough(new TextDecoderStream).getReader(),o=``;for(let e=await a?.read();e&&!e.done;e=await a?.read()){let n=(o+e.value).split(`
-`);o=n.pop()??``,i(n.filter(e=>e.trim()).map(e=>t(e)))}}export{n as t};

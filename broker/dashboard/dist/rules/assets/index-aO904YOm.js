@@ -1,0 +1,1 @@
+import "../../assets/index-aO904YOm.js";
