@@ -84,7 +84,7 @@ ensure_arm64_rust() (
     RUSTC_BOOTSTRAP=1 RUSTFLAGS='-Zforce-unstable-if-unmarked -Cembed-bitcode=yes --cap-lints=allow' \
         cargo build --quiet --locked --release --features backtrace,panic-unwind --target-dir "$work/target" \
         --manifest-path "$work/source/lib/rustlib/src/rust/library/sysroot/Cargo.toml"
-    install -D -m 644 -t "$work/new/lib/rustlib/$ARM64_TARGET/lib" "$work/target/$ARM64_TARGET"/release/deps/*.rlib
+    install -D -m 644 -t "$work/new/lib/rustlib/$ARM64_TARGET/lib" "$work/target/$ARM64_TARGET"/release/build/*/*/out/*.rlib
     mv --no-target-directory "$work/new" "$folder"
 )
 

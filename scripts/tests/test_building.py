@@ -119,7 +119,7 @@ def crate(checkout):
     checkout.write(outside / "build.rs", f'fn main() {{ std::fs::write("{checkout.root}/compiled", "").unwrap(); }}')
     dependencies = f'[dependencies]\noutside.path = "{outside}"\n'
     checkout.write("Cargo.toml", package.format("skein") + dependencies + "[workspace]\n[profile.dev]\ndebug = false\n")
-    checkout.write("src/main.rs", 'fn main() { println!("old"); }')
+    checkout.write("src/main.rs", 'use outside as _; fn main() { println!("old"); }')
     checkout.write(".cargo/config.toml", '[build]\nrustc-workspace-wrapper = "scripts/rustc-wrapper"\n')
     shutil.copy(ROOT / "rust-toolchain.toml", checkout.root.parent)
     return checkout
@@ -159,7 +159,7 @@ def test_the_previous_release_reuses_dependencies_without_waiting_for_their_lock
     crate.run("cargo generate-lockfile && git init && git add .")
     crate.run("git -c user.name=Test -c user.email=test@example.com -c commit.gpgsign=false commit --message old")
     crate.run("sed --in-place 's/^COMMIT=.*/COMMIT=HEAD/' scripts/previous-release")
-    crate.write("src/main.rs", 'fn main() { println!("new"); }')
+    crate.write("src/main.rs", 'use outside as _; fn main() { println!("new"); }')
     crate.run("cargo build && rm compiled")
     with (crate.root / "target/debug/.cargo-lock").open() as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
