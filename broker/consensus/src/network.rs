@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::consensus::Running;
 use crate::group::{Member, Status};
-use crate::raft::{Change, validate_entries, validate_membership};
+use crate::raft::{Change, validate_entries};
 use crate::{Host, Proposal, Report, State, Types, voters};
 
 /// A request to a node. The response is `Result<T, String>`.
@@ -40,8 +40,8 @@ pub(crate) enum Request {
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum MemberRequest {
     Append(AppendEntriesRequest<Types>),
-    PreVote(VoteRequest<Types>),
-    Vote(VoteRequest<Types>),
+    PreVote(Ballot),
+    Vote(Ballot),
     Snapshot(VoteOf<Types>, SnapshotMetaOf<Types>, Arc<State>),
     Transfer(TransferLeaderRequest<Types>),
     /// To the leader: the latest version, confirmed by a majority.
@@ -52,6 +52,33 @@ pub(crate) enum MemberRequest {
     Retire(u64),
     /// To the leader: the configuration of a joining node, which replaces the group's if it prevails.
     Adopt(Box<(Status, Arc<State>)>),
+}
+
+/// A request for a vote, in a form that nodes of 0.6.0 read too.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct Ballot {
+    #[serde(flatten)]
+    request: VoteRequest<Types>,
+    /// Whether a leader has handed over to the candidate. 0.6.0 does not say which.
+    #[serde(default)]
+    leadership_transfer: bool,
+}
+
+impl Ballot {
+    const fn new(request: VoteRequest<Types>) -> Self {
+        Self {
+            leadership_transfer: request.leadership_transfer_from.is_some(),
+            request,
+        }
+    }
+
+    /// The request to a voter whose vote is `own`. A transfer that names no leader is from the one that it follows.
+    fn into_request(mut self, own: VoteOf<Types>) -> VoteRequest<Types> {
+        if self.leadership_transfer {
+            self.request.leadership_transfer_from.get_or_insert(own);
+        }
+        self.request
+    }
 }
 
 /// The reply to [`MemberRequest::Append`].
@@ -142,13 +169,12 @@ impl MemberRequest {
                 let result = raft.append_entries(request).await;
                 json(result.as_ref().map(AppendReply::of))
             }
-            Self::PreVote(request) => json(raft.pre_vote(request).await),
-            Self::Vote(request) => json(raft.vote(request).await),
+            Self::PreVote(ballot) => json(raft.pre_vote(ballot.request).await),
+            Self::Vote(ballot) => json(raft.vote(ballot.into_request(running.vote())).await),
             Self::Snapshot(vote, meta, _) if !running.can_install(&vote, meta.last_log_id) => {
                 Err("the snapshot contradicts its leader's vote or the applied entries".to_owned())
             }
             Self::Snapshot(vote, meta, snapshot) => {
-                validate_membership(meta.last_membership.membership())?;
                 snapshot.validate()?;
                 let snapshot = Snapshot { meta, snapshot };
                 json(raft.install_full_snapshot(vote, snapshot).await)
@@ -233,7 +259,8 @@ impl RaftNetworkV2<Types> for Connection {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        Ok(self.call(MemberRequest::Vote(request), &option).await?)
+        let request = MemberRequest::Vote(Ballot::new(request));
+        Ok(self.call(request, &option).await?)
     }
 
     async fn pre_vote(
@@ -241,7 +268,8 @@ impl RaftNetworkV2<Types> for Connection {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        Ok(self.call(MemberRequest::PreVote(request), &option).await?)
+        let request = MemberRequest::PreVote(Ballot::new(request));
+        Ok(self.call(request, &option).await?)
     }
 
     async fn transfer_leader(
@@ -269,6 +297,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_transfer_of_leadership_is_understood_by_both_versions() {
+        let vote = |term: u64| json!({"leader_id": {"term": term, "node_id": u64::MAX}, "committed": true});
+        let own: VoteOf<Types> = serde_json::from_value(vote(1)).unwrap();
+        for is_transfer in [true, false] {
+            let old =
+                json!({"vote": vote(2), "last_log_id": null, "leadership_transfer": is_transfer});
+            let ballot: Ballot = serde_json::from_str(&old.to_string()).unwrap();
+            let request = ballot.into_request(own);
+            assert_eq!(request.leadership_transfer_from, is_transfer.then_some(own));
+            assert_eq!(
+                json!(Ballot::new(request))["leadership_transfer"],
+                is_transfer
+            );
+        }
+    }
 
     #[test]
     fn a_reply_to_an_append_counts_only_if_it_fits_the_request() {

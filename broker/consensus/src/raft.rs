@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use core::fmt;
 
+use openraft::EntryPayload;
 use openraft::type_config::alias::{EntryOf, LogIdOf};
-use openraft::{EntryPayload, Membership};
 use serde::{Deserialize, Serialize};
 
 use crate::map::MapChange;
@@ -51,24 +51,9 @@ pub(crate) fn validate_entries(
         if before >= Some(id) || before.map(|it| it.index) != id.index.checked_sub(1) {
             return Err("the log entries are not consecutive".to_owned());
         }
-        if let EntryPayload::Membership(membership) = &entry.payload {
-            validate_membership(membership)?;
-        } else if let EntryPayload::Normal(Change::Map(MapChange::Create(created))) = &entry.payload
-        {
+        if let EntryPayload::Normal(Change::Map(MapChange::Create(created))) = &entry.payload {
             created.map.validate().map_err(|error| error.to_string())?;
         }
     }
     Ok(())
-}
-
-/// Checks that every voter has an address. Otherwise `openraft` panics when it leads.
-pub(crate) fn validate_membership(
-    membership: &Membership<u64, group::Member>,
-) -> Result<(), String> {
-    let is_valid = membership
-        .voter_ids()
-        .all(|id| membership.get_node(&id).is_some());
-    is_valid
-        .then_some(())
-        .ok_or_else(|| "a voter is not among the members".to_owned())
 }

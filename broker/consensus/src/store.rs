@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 pub(crate) use self::log::LogStore;
 pub(crate) use self::machine::{Record, StateMachine};
 use crate::State;
-use crate::raft::validate_membership;
 
 /// The vote and the log.
 const LOG: &str = "log.json";
@@ -77,8 +76,10 @@ impl Folder {
                     log
                 }
             };
-            validate_membership(state.content.membership.membership())
-                .and_then(|()| state.content.state.validate())
+            state
+                .content
+                .state
+                .validate()
                 .and_then(|()| log.content.validate())
                 .map_err(|reason| io::Error::new(ErrorKind::InvalidData, reason))?;
             *owner = state.id;
