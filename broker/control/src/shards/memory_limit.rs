@@ -198,18 +198,13 @@ pub(crate) async fn watch(
             pressure = next;
         }
         if pressure > MemoryPressure::Normal || reusable.meter.is_some() {
-            release_freed_memory();
+            // mimalloc returns freed memory to the kernel only while it is allocating, which a broker that refuses everything is not.
+            mimalloc::collect(pressure > MemoryPressure::Normal);
         }
         let headroom = resident.headroom().min(total.headroom());
         let interval_ms = (headroom / GROWTH_BYTES_PER_MS).clamp(INTERVAL_MS.0, INTERVAL_MS.1);
         tokio::time::sleep(Duration::from_millis(interval_ms)).await;
     }
-}
-
-/// mimalloc returns freed memory to the kernel only when it next takes or gives up a whole page of its own. A broker that refuses
-/// everything does neither, and would stay at its limit for ever. A large block, never touched, is such a page.
-fn release_freed_memory() {
-    drop(core::hint::black_box(Vec::<u8>::with_capacity(8 << 20)));
 }
 
 /// A client that waits for its refusal holds a socket, so none is accepted when the host itself is nearly full.
