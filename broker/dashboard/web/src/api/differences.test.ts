@@ -25,3 +25,9 @@ test("a setting is shown even if a live field has its name", () => {
 test("an empty text is visible in a conflict", () => {
   expect(describeChange({ description: "" }, { description: "new" })).toBe('description: "" → new');
 });
+
+test("a conflict in a flow names the rules that came and went, and not the positions of the others", () => {
+  const flow = (...ids: string[]) =>
+    editable(ids.map((id, route) => ({ id, sql: "x", metadata: { flow: { route } } })));
+  expect(describeChange(flow("a", "b"), flow("b", "c"))).toBe("a was removed; c was added");
+});

@@ -21,7 +21,7 @@ export function differences({ key, before, after }: Difference): Difference[] {
 const LIVE_FIELDS = [
   ["status", "status_reason", "node_status", "running_status", "last_failure", "error", "warnings", "hooks"],
   ["metrics", "node_metrics", "stats", "usage", "effective_limits", "sent", "queued", "dropped", "last_success_at"],
-  ["last_modified_at", "metadata.flow.versions"],
+  ["last_modified_at", "metadata.flow.versions", "metadata.flow.route"],
 ].flat();
 
 /** A resource, or each of a list, without those fields. A setting of the same name further down stays. */
@@ -45,10 +45,18 @@ function shown(value: unknown) {
   return text.length > VALUE_LENGTH_MAX ? `${text.slice(0, VALUE_LENGTH_MAX)}…` : text;
 }
 
+/** An item with an ID, such as a rule of a flow, is only named when it is added or removed. */
+function describe({ key, before, after }: Difference) {
+  const item = before ?? after;
+  if (key && (before === undefined || after === undefined) && isObject(item) && "id" in item) {
+    const name = key.slice(1);
+    return before ? t("{name} was removed", { name }) : t("{name} was added", { name });
+  }
+  return `${key && `${key.slice(1)}: `}${shown(before)} → ${shown(after)}`;
+}
+
 /** What someone else has changed in a document, such as `qos: 0 → 1`. */
 export function describeChange(before: unknown, after: unknown): string {
-  const all = differences({ key: "", before: keyed(before), after: keyed(after) }).map(
-    (it) => `${it.key && `${it.key.slice(1)}: `}${shown(it.before)} → ${shown(it.after)}`,
-  );
+  const all = differences({ key: "", before: keyed(before), after: keyed(after) }).map(describe);
   return [...all.slice(0, SHOWN_MAX), ...(all.length > SHOWN_MAX ? ["…"] : [])].join("; ");
 }
