@@ -149,6 +149,7 @@ test("a refused flow changes nothing, and points at its node", async ({ page, br
     { id: "b", sql: 'SELECT topic\nFROM "t"', actions: republish("second"), enable: false },
   ]);
   await open(page, broker, "/flows/designer?id=f");
+  await expect(page.locator(".step", { hasText: "Disabled" })).toHaveText([/^Transform/, /second$/]);
   await node(page, "Filter").click();
   await fill(page, { Value: "1" });
   await node(page, "Transform").click();

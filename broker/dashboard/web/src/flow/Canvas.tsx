@@ -38,17 +38,22 @@ export const toNode = ({ id, step, x, y }: GraphNode): StepNode => ({
 export const toEdge = (link: Link): Edge => ({ id: linkId(link), type: "traffic", source: link[0], target: link[1] });
 
 const TrafficContext = createContext<Map<string, Traffic> | undefined>(undefined);
+const DisabledContext = createContext<Set<string> | undefined>(undefined);
 const NoteContext = createContext(new Map<string, Note | undefined>());
 
 function StepView({ id, data: { step, rule }, isConnectable }: NodeProps<StepNode>) {
   const { Icon, title, detail, role } = lookOf(step);
   const note = use(NoteContext).get(id);
+  const isDisabled = use(DisabledContext)?.has(id) ?? rule?.enable === false;
   return (
-    <div className={`step role-${role} ${rule?.enable === false ? "off" : ""}`} data-tone={note?.tone} title={detail}>
+    <div className={`step role-${role} ${isDisabled ? "off" : ""}`} data-tone={note?.tone} title={detail}>
       {(rule ?? hasInput(step)) && <Handle type="target" position={Position.Left} isConnectable={isConnectable} />}
       <Icon className="step-icon" />
       <div className="grow">
-        <strong className="clip">{rule?.id ?? title}</strong>
+        <strong className="clip">
+          <span>{rule?.id ?? title}</span>
+          {isDisabled && <span className="muted"> · {t("Disabled")}</span>}
+        </strong>
         <div className="mono">{detail.trim() || "…"}</div>
       </div>
       {note && (
@@ -89,9 +94,10 @@ export const FIT = { maxZoom: 1.1, padding: "24px" } as const;
 
 export function Canvas({
   traffic,
+  disabled,
   hint,
   ...props
-}: ReactFlowProps<StepNode> & { traffic?: Map<string, Traffic>; hint?: string | false }) {
+}: ReactFlowProps<StepNode> & { traffic?: Map<string, Traffic>; disabled?: Set<string>; hint?: string | false }) {
   const scheme = useComputedColorScheme();
   const nodes = props.nodes ?? props.defaultNodes ?? [];
   const noteOf = useNotes(nodes.map(({ data }) => data.step));
@@ -99,18 +105,20 @@ export function Canvas({
     <div className="canvas">
       <TrafficContext value={traffic}>
         <NoteContext value={new Map(nodes.map(({ id, data }) => [id, noteOf(data.step)]))}>
-          <ReactFlow
-            fitView
-            fitViewOptions={FIT}
-            minZoom={0.2}
-            forceColorMode={scheme}
-            nodeTypes={nodeTypes}
-            edgeTypes={edgeTypes}
-            {...props}
-          >
-            <Background />
-            <Controls showInteractive={false} fitViewOptions={FIT} />
-          </ReactFlow>
+          <DisabledContext value={disabled}>
+            <ReactFlow
+              fitView
+              fitViewOptions={FIT}
+              minZoom={0.2}
+              forceColorMode={scheme}
+              nodeTypes={nodeTypes}
+              edgeTypes={edgeTypes}
+              {...props}
+            >
+              <Background />
+              <Controls showInteractive={false} fitViewOptions={FIT} />
+            </ReactFlow>
+          </DisabledContext>
         </NoteContext>
       </TrafficContext>
       {hint && <Empty icon={<Workflow />}>{hint}</Empty>}

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { stubServer } from "../api/stubServer";
 import { linkId } from "./model";
-import { formerRules, loadFlow, saveFlow } from "./storage";
+import { disabledNodes, formerRules, loadFlow, saveFlow } from "./storage";
 import { routeTraffic } from "./traffic";
 import { toGraph, toRoutes } from "./translate";
 
@@ -55,4 +55,17 @@ test("a save keeps the versions that were added since the flow was opened", asyn
   stubServer(async (request) => Response.json(request.method === "PUT" ? await request.json() : newer));
   const saved = await saveFlow(loadFlow("f", rules), drawn, []);
   expect(saved.versions.slice(1).map(({ at }) => at)).toEqual([2, 1]);
+});
+
+test("a disabled branch is marked, without the nodes that it shares with a running one", () => {
+  const marked = (...enabled: boolean[]) => {
+    const flow = loadFlow(
+      "f",
+      rules.map((rule, index) => ({ ...rule, enable: enabled[index] })),
+    );
+    return [...disabledNodes(flow, toRoutes(drawn))].sort();
+  };
+  expect(marked(true, true)).toEqual([]);
+  expect(marked(true, false)).toEqual(["n2", "n3"]);
+  expect(marked(false, false)).toEqual(drawn.nodes.map(({ id }) => id).sort());
 });

@@ -88,6 +88,17 @@ export function formerRules(old: Flow, routes: Route[]): (Rule | undefined)[] {
   return found;
 }
 
+/** A new route is enabled, unless the whole flow is disabled. */
+const isEnabled = ({ rules }: Flow, former?: Rule) =>
+  former?.enable ?? (rules.length === 0 || rules.some(({ enable }) => enable));
+
+/** The nodes through which no enabled route leads. */
+export function disabledNodes(old: Flow, routes: Route[]): Set<string> {
+  const former = formerRules(old, routes);
+  const running = routes.filter((_, route) => isEnabled(old, former[route])).map(nodesOf);
+  return new Set(routes.flatMap((route) => [...nodesOf(route)]).filter((id) => !running.some((ids) => ids.has(id))));
+}
+
 /** The first node of a route whose SQL the broker refuses, or else the sink that `message` names. */
 async function refusedNode({ sources, chain, sinks }: Route, message: string) {
   const parts = [
@@ -112,14 +123,13 @@ export async function saveFlow(old: Flow, graph: Graph, taken: string[]): Promis
   while (versions.length > 1 && JSON.stringify(versions).length > VERSIONS_BYTES_MAX) versions.pop();
   const ids = new Set([...taken, ...old.rules.map(({ id }) => id)]);
   const former = formerRules(old, routes);
-  const isEnabled = old.rules.length === 0 || old.rules.some(({ enable }) => enable);
   const rules = routes.map(({ sql, actions }, route) => {
     const existing = former[route];
     let id = existing?.id ?? old.id;
     for (let number = 2; !existing && ids.has(id); number += 1) id = `${old.id}_${number}`;
     ids.add(id);
     const flow = route === 0 ? { versions: JSON.stringify(versions) } : { route };
-    return { id, sql, actions, enable: existing?.enable ?? isEnabled, metadata: { ...existing?.metadata, flow } };
+    return { id, sql, actions, enable: isEnabled(old, existing), metadata: { ...existing?.metadata, flow } };
   });
   try {
     return loadFlow(old.id, await send<Rule[]>("PUT", url`/flows/${old.id}`, rules, ifMatch(old.source)));

@@ -16,7 +16,7 @@ import { Inspector } from "../../flow/Inspector";
 import { arrange, COLUMN_WIDTH, ROW_HEIGHT } from "../../flow/layout";
 import { mayLink, type Graph, type Link, type Step } from "../../flow/model";
 import { DRAG_TYPE, Palette } from "../../flow/Palette";
-import { loadFlow, reserveFlow, saveFlow, type Flow } from "../../flow/storage";
+import { disabledNodes, loadFlow, reserveFlow, saveFlow, type Flow } from "../../flow/storage";
 import { routeTraffic } from "../../flow/traffic";
 import { FlowError, toRoutes, type Route } from "../../flow/translate";
 import { chooseVersion, importGraph } from "../../flow/versions";
@@ -36,6 +36,15 @@ function useTraffic(flow: Flow) {
       toRoutes(flow.graph),
       flow.rules.map(({ id }) => counts?.get(id)),
     );
+  } catch {
+    return undefined;
+  }
+}
+
+/** An unfinished drawing may have no routes. */
+function disabledIn(graph: Graph, basis: Flow) {
+  try {
+    return disabledNodes(basis, toRoutes(graph, false));
   } catch {
     return undefined;
   }
@@ -185,6 +194,7 @@ function Board({ flow, named }: { flow: Flow; named?: (id: string) => void }) {
         <Canvas
           {...drawing.canvas}
           traffic={traffic}
+          disabled={disabledIn(graph, basis)}
           fitView={!isNew}
           nodesDraggable={canWrite()}
           nodesConnectable={canWrite()}
