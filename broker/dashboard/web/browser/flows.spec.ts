@@ -185,3 +185,18 @@ test("a test's result goes when its statement or its message is replaced", async
   await expect(field(page, "Topic")).toHaveValue("sensors/2");
   await expect(result).toHaveCount(0);
 });
+
+test("a test runs with the flags and the username of the captured message", async ({ page, broker }) => {
+  await broker.api("POST", "/rules", { id: "r", sql: 'SELECT flags.retain AS r, qos, username FROM "t"', actions: [] });
+  await open(page, broker, "/rules/editor?id=r");
+  for (const username of ["joe", undefined]) {
+    const clientId = username ?? "anonymous";
+    const watching = page.waitForResponse(/\/watch\?/);
+    await button(page, "Capture a live message").click();
+    await watching;
+    await (await broker.connect({ clientId, username })).publishAsync("t", "{}", { qos: 2, retain: true });
+    await expect(field(page, "Client ID")).toHaveValue(clientId);
+    await button(page, "Run test").click();
+    expect(JSON.parse(await page.locator("pre").innerText())).toEqual({ r: true, qos: 2, username: username ?? null });
+  }
+});

@@ -10,7 +10,7 @@ import { Form } from "../forms/Form";
 import { t } from "../locale/translate";
 import { plain, pretty } from "../ui/format";
 import { Banner, CodeBlock } from "../ui/layout";
-import { CAPTURE_BYTES, capturedMessage } from "./capture";
+import { CAPTURE_BYTES, capturedMessage, publisherColumns } from "./capture";
 import { RenderedAction } from "./RenderedAction";
 
 const CAPTURE_SECONDS = 60;
@@ -32,8 +32,14 @@ function useCapture(filter: string, captured: (message: Json) => void) {
     const take = (packets: Schemas["SeenPacket"][]) => {
       const packet = packets.find(({ from, topic }) => from === "client" && topic);
       if (!packet) return;
-      captured(capturedMessage(packet));
+      const message = capturedMessage(packet);
+      own.abort();
       setAbort(undefined);
+      void publisherColumns(packet.clientid).then((publisher) => {
+        captured({ ...message, username: "", ...publisher });
+        if (!publisher)
+          setFailure(t("The publisher's session was not found, so its username and attributes are missing."));
+      });
     };
     const end = (message: string) => {
       if (own.signal.aborted) return;
@@ -91,14 +97,16 @@ export function TestPane({ statements, actions = [], sample }: Props) {
     : [
         { name: "topic", label: t("Topic"), required: true, initial: source.replace(/[+#]/g, "1") },
         { name: "clientid", label: t("Client ID"), initial: "sensor-1" },
+        { name: "username", label: t("Username"), initial: captured ? undefined : "alice" },
         captured?.payload_base64
           ? { name: "payload_base64", label: t("Payload in Base64"), kind: "code" }
           : { name: "payload", label: t("Payload"), kind: "code", initial: '{"temperature": 31.5}' },
       ];
-  async function run({ columns, ...message }: { columns?: Json }) {
+  async function run({ columns, username, ...message }: { columns?: Json; username?: string }) {
     const context = isEvent
       ? { ...columns, event_type: eventType }
-      : { qos: captured?.qos, ...message, event_type: "message_publish" };
+      : // Without a username, the broker would put in that of its sample.
+        { ...message, username: username || null, event_type: "message_publish" };
     const outputs = await Promise.allSettled(statements.map((sql) => testSql(sql, context)));
     setLast({ subject, results: outputs });
     if (actions.length > 0 && outputs[0]?.status === "fulfilled" && outputs[0].value !== undefined) {
