@@ -36,6 +36,8 @@ test("a device's pages show its rule errors, and link the actions that reject me
 
   await test.step("the rule's page shows and replays its own dead letter", async () => {
     await page.goto(`${broker.url}/rules/editor?id=heat`);
+    await page.locator(".card", { hasText: "Recent errors" }).getByText("Details").click();
+    await expect(page.getByText("Only the beginning of this input was kept.")).toBeVisible();
     const letters = page.locator(".card", { has: page.getByRole("heading", { name: "Dead letters" }) });
     await letters.getByRole("button", { name: "View" }).click();
     await expect(page.getByRole("dialog")).toContainText('"clientid": "s-10"');

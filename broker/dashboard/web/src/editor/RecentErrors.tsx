@@ -2,8 +2,9 @@ import { url } from "../api/client";
 import { SLOW, useDocument } from "../api/queries";
 import { t } from "../locale/translate";
 import { time } from "../ui/format";
-import { Card, Mono } from "../ui/layout";
+import { Card } from "../ui/layout";
 import { QueryTable } from "../ui/Table";
+import { FailedInput } from "./FailedInput";
 
 export function RecentErrors({ id }: { id: string }) {
   const errors = useDocument<{ at: number; error: string; input: string }[]>(url`/rules/${id}/errors`, { every: SLOW });
@@ -15,7 +16,7 @@ export function RecentErrors({ id }: { id: string }) {
         columns={[
           [t("Time"), (row) => time(row.at)],
           [t("Reason"), (row) => row.error, "wrap"],
-          [t("Input"), (row) => <Mono>{row.input}</Mono>, "wrap"],
+          [t("Input"), (row) => <FailedInput input={row.input} />, "wrap"],
         ]}
       />
     </Card>

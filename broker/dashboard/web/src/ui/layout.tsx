@@ -154,7 +154,7 @@ export const Banner = ({ tone, children }: { tone: Tone; children: ReactNode }) 
 );
 
 /** The broker's own English message, below its translation. */
-export const Details = ({ children }: { children: string }) => (
+export const Details = ({ children }: { children: ReactNode }) => (
   <details className="muted">
     <summary>{t("Details")}</summary>
     {children}

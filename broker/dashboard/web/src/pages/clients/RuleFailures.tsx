@@ -5,9 +5,10 @@ import { find, send, url, type Schemas } from "../../api/client";
 import { actionPage } from "../../api/health";
 import { SLOW } from "../../api/queries";
 import { idOf, type Counts, type Resource, type Rule } from "../../api/rules";
+import { FailedInput } from "../../editor/FailedInput";
 import { t } from "../../locale/translate";
 import { count, time } from "../../ui/format";
-import { Banner, Card, Details } from "../../ui/layout";
+import { Banner, Card } from "../../ui/layout";
 import { Loaded } from "../../ui/states";
 import { Table } from "../../ui/Table";
 
@@ -95,7 +96,7 @@ export function RuleFailures({ clientid }: { clientid: string }) {
                 (row) => (
                   <>
                     <span className="bad">{row.error}</span>
-                    <Details>{row.input}</Details>
+                    <FailedInput input={row.input} />
                   </>
                 ),
                 "wrap",
