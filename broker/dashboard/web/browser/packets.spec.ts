@@ -28,4 +28,5 @@ test("the view of a long trace says that it is only the end", async ({ page, bro
   await open(page, broker, "/traces");
   await button(page, "View").click();
   await expect(page.getByRole("dialog")).toContainText("The last 32 KiB of");
+  await expect(page.getByRole("dialog")).toContainText("in UTC");
 });

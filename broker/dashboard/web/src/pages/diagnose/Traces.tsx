@@ -57,7 +57,15 @@ const add = () =>
 async function view(name: string) {
   const sizes = (await api.GET("/trace")).data?.find((trace) => trace.name === name)?.log_size;
   const logs = tails(sizes ?? {}).map((tail) => <Log key={tail.node ?? ""} name={name} tail={tail} />);
-  openDialog(name, logs.length > 0 ? logs : <Empty>{t("No data yet.")}</Empty>, 960);
+  if (logs.length === 0) return openDialog(name, <Empty>{t("No data yet.")}</Empty>, 960);
+  openDialog(
+    name,
+    <>
+      <p className="muted">{t("The times of a trace are in UTC.")}</p>
+      {logs}
+    </>,
+    960,
+  );
 }
 
 export function Traces() {
