@@ -111,6 +111,18 @@ test("a command to an MQTT 3 client needs a response topic, and a failure replac
   await expect(page.locator("pre")).toHaveCount(0);
 });
 
+test("a command with a timeout can be queued for a sleeping device instead", async ({ page, broker }) => {
+  const client = await broker.connect({ clientId: "lock", clean: false, properties: { sessionExpiryInterval: 3600 } });
+  await client.subscribeAsync("lock/commands", { qos: 1 });
+  await client.endAsync();
+  await open(page, broker, "/clients/detail?id=lock&tab=request");
+  await page.getByText("Advanced").click();
+  await fill(page, { Topic: "lock/commands", Timeout: "1s", "Wait for a sleeping device": "1h" });
+  await expect(field(page, "Timeout")).toBeDisabled();
+  await button(page, "Send and await reply").click();
+  await expect(button(page, "Withdraw")).toBeVisible();
+});
+
 test("an operator enrols a tenant's device and makes its key, whose login shows only that tenant", async ({
   page,
   brokers,

@@ -12,7 +12,7 @@ import { Banner, Card, Facts, Mono } from "../../ui/layout";
 import { Payload } from "../../ui/Payload";
 import { Empty, Loaded } from "../../ui/states";
 
-const fields = (topic: string | undefined, isMqtt3: boolean): Field[] => [
+const fields = (topic: string | undefined, isMqtt3: boolean, isQueued: boolean): Field[] => [
   { name: "topic", label: t("Topic"), required: true, initial: topic, help: t("The device must subscribe to it.") },
   {
     name: "response_topic",
@@ -23,7 +23,7 @@ const fields = (topic: string | undefined, isMqtt3: boolean): Field[] => [
       : t("Leave it empty if the device replies to the Response Topic of MQTT 5."),
   },
   { name: "payload", label: t("Payload"), kind: "code" },
-  { name: "timeout", label: t("Timeout"), placeholder: "10s", advanced: true },
+  { name: "timeout", label: t("Timeout"), placeholder: "10s", advanced: true, fixed: isQueued },
   {
     name: "expiry",
     label: t("Wait for a sleeping device"),
@@ -101,7 +101,8 @@ export function RequestPanel({ clientid }: { clientid: string }) {
   async function request({ payload = "", ...command }: Schemas["RequestMessage"]) {
     setReply(undefined);
     waiting.current = new AbortController();
-    const body = { ...command, payload, clientid: command.expiry ? clientid : undefined };
+    // A queued command is not awaited, and the broker refuses a timeout for it.
+    const body = { ...command, payload, ...(command.expiry && { clientid, timeout: undefined }) };
     const { data } = await api.POST("/request", { body, signal: waiting.current.signal });
     if (data && "id" in data) setId(data.id);
     else setReply(data);
@@ -112,7 +113,7 @@ export function RequestPanel({ clientid }: { clientid: string }) {
         <Form
           verb={t("Send and await reply")}
           submit={request}
-          fields={fields(topic, version === 3 || version === 4)}
+          fields={({ expiry }) => fields(topic, version === 3 || version === 4, !!expiry)}
         />
         {reply && (
           <>
