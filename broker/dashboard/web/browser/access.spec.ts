@@ -35,7 +35,9 @@ test("authentication is turned on, and a new user can connect to another node of
   await test.step("the live topics include those of another node", async () => {
     const client = await third.connect(alice);
     await page.goto(`${first.url}/live-topics`);
-    await expect.poll(() => client.publishAsync("far", "1").then(() => button(page, "far").count())).toBe(1);
+    await expect
+      .poll(() => client.publishAsync("far", "1").then(() => page.getByTitle("far", { exact: true }).count()))
+      .toBe(1);
   });
 
   const replicas = page.locator(".card", { hasText: "In-sync replicas" });

@@ -17,7 +17,7 @@ test("a live topic shows its payload and a chart, is not watched while hidden, a
       document.dispatchEvent(new Event("visibilitychange"));
     }, hidden);
   const client = await broker.connect({ clientId: "freezer" });
-  const leaf = button(page, "site/北京");
+  const leaf = page.getByTitle("site/北京", { exact: true });
   // What is published before the stream is open is not seen.
   const publish = (celsius: number) =>
     expect

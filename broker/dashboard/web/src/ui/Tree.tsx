@@ -33,8 +33,14 @@ export interface Selection {
   select: (topic: string) => void;
 }
 
+/** A label would hide `children` from a screen reader, so a row that has them is named by its text. */
 export const Leaf = ({ topic, selected, select, children }: Selection & { topic: string; children?: ReactNode }) => (
-  <button aria-label={topic} aria-current={topic === selected} onClick={() => select(topic)}>
+  <button
+    title={topic}
+    aria-label={children ? undefined : topic}
+    aria-current={topic === selected}
+    onClick={() => select(topic)}
+  >
     <FileText className="muted" />
     {topic.split("/").at(-1) || <i className="muted">{t("(empty)")}</i>}
     {children}
