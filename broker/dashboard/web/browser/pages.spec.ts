@@ -5,6 +5,7 @@ test("every page of the menu loads, fits 1024 pixels and passes axe", async ({ p
   const client = await broker.connect({ clientId: "sensor" });
   await client.subscribeAsync("commands/#");
   await client.publishAsync("status/sensor", "online", { retain: true, qos: 1 });
+  await client.publishAsync("readings/sensor", "1", { qos: 1 });
   // That message had no subscriber. Its sample puts a link beside text on the page of drops.
   await expect.poll(async () => JSON.stringify(await broker.api("GET", "/drops"))).toContain('"clientid":"sensor"');
   await page.setViewportSize({ width: 1024, height: 768 });
