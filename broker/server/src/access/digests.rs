@@ -36,7 +36,10 @@ pub(crate) fn digests(
             }
         }
     };
-    for value in values {
+    // Equal settings may be listed in different orders.
+    let mut sorted = Vec::from_iter(values.iter().filter(|it| section_of(&it.path).is_some()));
+    sorted.sort_by_key(|it| &it.path);
+    for value in sorted {
         let (parent, name) = value.path.rsplit_once('.').unwrap_or_default();
         if !takes_file(parent, name) && !name.ends_with("password") && name != "secret" {
             add(&value.path, &value.text);
@@ -133,6 +136,15 @@ mod tests {
                 "{variable}"
             );
         }
+    }
+
+    #[test]
+    fn the_order_of_the_values_does_not_count() {
+        let mut loaded = broker_config::load(None, []).unwrap();
+        let files = FileWatch::default();
+        let before = digests(&loaded.config, &loaded.values, &files);
+        loaded.values.reverse();
+        assert_eq!(digests(&loaded.config, &loaded.values, &files), before);
     }
 
     #[test]
