@@ -195,6 +195,10 @@ pub(crate) async fn start_demo(
 ) -> Result<Json<DemoStatus>, Problem> {
     let (broker, integration) = (&documents.context.broker, &documents.integration);
     local_client::connector(broker)?;
+    if broker.is_set_to("tenants.isolate", "true") {
+        let message = "the demo needs a broker without `tenants.isolate`, because its devices belong to no tenant";
+        return Err(Problem::bad_request(message));
+    }
     let editing = integration.edit().await;
     check_names(broker, integration).await?;
     let node = broker.node().name;

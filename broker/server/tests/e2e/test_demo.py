@@ -87,6 +87,13 @@ def test_the_demo_needs_no_store_and_says_what_the_acl_denies(broker):
     assert_no_demo(broker)
 
 
+@pytest.mark.config({"tenants.attribute": "tenant", "tenants.isolate": True})
+def test_the_demo_says_that_it_cannot_run_among_isolated_tenants(broker):
+    status, problem = api(broker, "POST", "/demo")
+    assert status == 400 and "tenants.isolate" in problem["message"]
+    assert_no_demo(broker)
+
+
 def new_key(broker: Broker, name: str, **settings: object) -> str:
     made = ok(broker, "POST", "/api_key", {"name": name, "role": "administrator"} | settings)
     return f"{made['api_key']}:{made['api_secret']}"
