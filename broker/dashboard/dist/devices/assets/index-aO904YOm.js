@@ -1,1 +1,0 @@
-import "../../assets/index-aO904YOm.js";
