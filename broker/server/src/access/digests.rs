@@ -36,7 +36,7 @@ pub(crate) fn digests(
             }
         }
     };
-    // Equal settings may be listed in different orders.
+    // A reload lists the values in another order than a start does.
     let mut sorted = Vec::from_iter(values.iter().filter(|it| section_of(&it.path).is_some()));
     sorted.sort_by_key(|it| &it.path);
     for value in sorted {
