@@ -166,7 +166,7 @@ def test_the_acl_applies_to_the_underlying_topics(start, tmp_path, kind, source)
     await_stats(files.broker, f"/{kind}/s", readers=0)
 
 
-def test_a_resumed_session_loses_a_denied_reader_and_keeps_an_automatic_one(start, tmp_path):
+def test_a_resumed_session_suspends_a_denied_reader_and_keeps_an_automatic_one(start, tmp_path):
     automatic = {"auto_subscribe.topics": [{"topic": "$stream/s/t/1", "qos": 1}]}
     files = Files(start, tmp_path, "allow user alice subscribe t/0\n", **automatic)
     publisher = files.client("op")
@@ -179,8 +179,13 @@ def test_a_resumed_session_loses_a_denied_reader_and_keeps_an_automatic_one(star
     publisher.publish_many([("t/0", "denied"), ("t/1", "automatic")])
     alice = files.client("alice", "a", **kept(wire.V5))
     assert received(alice) == ("t/1", "automatic")
-    await_stats(files.broker, readers=1, lag=0)
+    # The suspended reader keeps its position, which the lag shows.
+    await_stats(files.broker, readers=1, lag=2)
     alice.quiet()
+    files.rules.write_text("allow user alice subscribe t/0\n")
+    files.reload()
+    assert received(alice) == ("t/0", "denied")
+    await_stats(files.broker, readers=2, lag=0)
 
 
 @pytest.mark.parametrize("kind, source", [("stream", "$stream/s@earliest"), ("queue", "$queue/s")])
