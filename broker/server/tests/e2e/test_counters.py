@@ -298,7 +298,7 @@ CLIENTS = {
     release_nothing: "packets_publish_received*3 packets_publish_quota_exceeded packets_pubrec_sent*3 messages_qos2_received*3"
     " messages_publish*2 messages_dropped*2 messages_dropped_no_subscribers*2",
     retain: "packets_publish_received*2 packets_puback_sent*2 messages_qos1_received*2 messages_publish messages_dropped*2"
-    " messages_dropped_no_subscribers messages_retained messages_retained_dropped_too_large",
+    " messages_dropped_no_subscribers messages_retained messages_retained_no_subscribers messages_retained_dropped_too_large",
     publish_later: "packets_publish_received packets_puback_sent messages_qos1_received messages_delayed",
     publish_expired: "packets_publish_received packets_puback_sent messages_qos1_received messages_publish messages_dropped messages_dropped_expired"
     " messages_discarded_expired",

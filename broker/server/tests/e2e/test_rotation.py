@@ -50,7 +50,8 @@ class Fleet(Authority):
     """A CA with the devices `good` and `stolen`, and `branch` below an intermediate CA."""
 
     def __init__(self, folder):
-        super().__init__(folder, P256)
+        # aioquic refuses a CA without a key usage.
+        super().__init__(folder, P256, "-addext keyUsage=keyCertSign,cRLSign")
         (folder / "leaf").write_text("subjectAltName=DNS:localhost\n")
         (folder / "issuer").write_text("basicConstraints=CA:TRUE\n")
         self.tls = self.options() | {"crlfiles": [str(folder / "ca.crl"), str(folder / "sub.crl")]}

@@ -12,6 +12,7 @@ def rule(name, sql='SELECT * FROM "t"', **fields):
 
 
 def test_a_flow_is_replaced_as_a_whole_or_not_at_all(broker):
+    broker.expect_log("config_refused.*rule_engine.rules.c")
     assert call(broker, "POST", "/rules", rule("other"))[0] == 200
     status, saved = call(broker, "PUT", "/flows/f", [rule("a"), rule("b", enable=False)])
     assert status == 200

@@ -26,9 +26,9 @@ P521 = "-newkey ec -pkeyopt ec_paramgen_curve:P-521"
 class Authority:
     """A CA that uses `openssl` without extensions, which makes version 1 up to OpenSSL 3.1."""
 
-    def __init__(self, folder, key):
+    def __init__(self, folder, key, more=""):
         self.folder, self.key = folder, key
-        self.openssl(f"req -x509 {key} -nodes -subj /CN=ca -keyout ca.key -out ca.pem")
+        self.openssl(f"req -x509 {key} -nodes -subj /CN=ca -keyout ca.key -out ca.pem {more}")
         (folder / "index").touch()
         own = "database=index\ndefault_md=sha256\ndefault_crl_days=2\n"
         (folder / "ca.conf").write_text(f"[ca]\ndefault_ca=own\n[own]\n{own}")
