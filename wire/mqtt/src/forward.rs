@@ -62,7 +62,8 @@ pub struct Forwarded {
 #[inline]
 pub fn encode(out: &mut Vec<u8>, message: &MessageRef<'_>, form: &Form<'_>) -> Forwarded {
     let layout = Layout::new(message, form);
-    out.reserve(layout.size() + 8);
+    // The fixed header has at most five bytes, and writing a length may use three more.
+    out.reserve(layout.remaining + 8);
     let forwarded = layout.write(out, message, form);
     out.extend_from_slice(message.payload);
     forwarded
