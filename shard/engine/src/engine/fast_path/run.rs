@@ -27,6 +27,7 @@ impl RunLimits {
 }
 
 /// The publishes at the start of `input`, each with its bytes.
+#[inline]
 pub(super) fn packets(
     mut input: &[u8],
     version: Version,
@@ -69,17 +70,67 @@ pub(crate) fn measure_run(
     };
     let (mut last, mut count) = (0..size as usize, 1);
     let input = &input[..input.len().min(limits.bytes_max.max(last.end))];
+    let fits = |size: u32, payload: &[u8]| {
+        size <= limits.packet_bytes_max && limits.payload_bytes.contains(&payload.len())
+    };
+    // Packets that are equal up to their payloads need no parsing.
+    if first.packet_id.is_none() && fits(size, first.payload) {
+        let head = &input[..last.end - first.payload.len()];
+        while let Some(next) = input.get(last.end..last.end + size as usize)
+            && next.starts_with(head)
+            && (count as usize) < limits.packets_max
+        {
+            last = last.end..last.end + next.len();
+            count += 1;
+        }
+    }
     while let Some((next, size)) = RawPublish::parse(&input[last.end..], version)
         && input[last.end] == input[0]
         && next.topic == first.topic
         && next.properties.len() == first.properties.len()
         && (next.properties.is_empty() || next.properties == first.properties)
-        && size <= limits.packet_bytes_max
-        && limits.payload_bytes.contains(&next.payload.len())
+        && fits(size, next.payload)
         && (count as usize) < limits.packets_max
     {
         last = last.end..last.end + size as usize;
         count += 1;
     }
     (last, count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An MQTT 3.1.1 PUBLISH at QoS 0 with a topic of one byte.
+    fn packet(topic: u8, payload: &[u8]) -> Vec<u8> {
+        let remaining = u8::try_from(3 + payload.len()).unwrap();
+        [&[0x30, remaining, 0, 1, topic], payload].concat()
+    }
+
+    #[test]
+    fn a_run_ends_at_another_topic_a_partial_packet_or_a_limit() {
+        let (same, longer, other) = (packet(b'a', b"1"), packet(b'a', b"22"), packet(b'b', b"1"));
+        let limits = |packets_max, bytes_max| RunLimits {
+            packets_max,
+            bytes_max,
+            ..RunLimits::BATCH
+        };
+        let no_payload = RunLimits {
+            payload_bytes: 0..1,
+            ..RunLimits::BATCH
+        };
+        for (packets, limits, expected) in [
+            ([&same[..], &same, &same], RunLimits::BATCH, (12..18, 3)),
+            ([&same[..], &longer, &same], RunLimits::BATCH, (13..19, 3)),
+            ([&same[..], &other, &same], RunLimits::BATCH, (0..6, 1)),
+            ([&same[..], &same, &same[..5]], RunLimits::BATCH, (6..12, 2)),
+            ([&same[..], &same, &same], limits(2, 100), (6..12, 2)),
+            ([&same[..], &same, &same], limits(9, 17), (6..12, 2)),
+            ([&same[..], &same, &same], no_payload, (0..6, 1)),
+        ] {
+            let input = packets.concat();
+            assert_eq!(measure_run(&input, Version::V311, &limits), expected);
+        }
+    }
 }
