@@ -157,6 +157,7 @@ impl Outbound {
     ///
     /// \[v5 3.3.4-9\], \[v5 4.9.0-1\], \[v5 4.9.0-2\].
     #[must_use]
+    #[inline]
     pub fn has_room(&self) -> bool {
         self.flight.as_ref().is_none_or(|flight| {
             flight.waiting() == 0

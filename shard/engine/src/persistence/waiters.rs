@@ -55,8 +55,13 @@ impl Watermarks {
     }
 
     /// Merges in the watermarks of `other`.
+    #[inline]
     pub(crate) fn join(&mut self, other: &Self) {
-        for (shard, mark) in other.marks() {
+        let Some((shard, mark)) = other.first else {
+            return;
+        };
+        self.add(shard, mark);
+        for &(shard, mark) in &other.others {
             self.add(shard, mark);
         }
     }

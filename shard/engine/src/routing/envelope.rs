@@ -92,6 +92,7 @@ impl<'a> DeliveryOptions<'a> {
 
 impl<'a> Envelope<'a> {
     /// Wraps a message that borrows from its packet.
+    #[inline]
     pub(crate) fn borrowed(message: MessageRef<'a>, now: Instant) -> Self {
         let expiry_remaining_s = message.expiry.remaining_s(now);
         Self {
@@ -223,6 +224,7 @@ impl Encoded {
 }
 
 /// Converts a byte offset or length to `u32`.
+#[inline]
 pub(crate) fn index(position: usize) -> u32 {
     u32::try_from(position).expect("one call of the engine makes less than 4 GiB of output")
 }

@@ -13,6 +13,7 @@ pub(crate) enum Receivers<'a> {
 
 impl<'a> Receivers<'a> {
     /// The subscribers of `matches`; `None` if a session has several of these filters, whose options must be merged.
+    #[inline]
     pub(crate) fn of(
         matches: &[FilterId],
         index: &'a Index,
@@ -58,6 +59,7 @@ impl<'a> Receivers<'a> {
     }
 
     /// Calls `each` in ascending order of sessions.
+    #[inline]
     pub(crate) fn for_each(self, each: impl FnMut(Subscriber)) {
         match self {
             Self::Filter(filter) => filter.for_each_subscriber(each),

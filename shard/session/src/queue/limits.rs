@@ -121,6 +121,7 @@ impl Priorities {
 
     /// The priority of a topic.
     #[must_use]
+    #[inline]
     pub fn of(&self, topic: TopicRef<'_>) -> u8 {
         self.topics
             .binary_search_by(|(name, _)| name.as_ref().cmp(&topic))

@@ -176,6 +176,7 @@ impl Clients {
     }
 
     /// A client has sent PUBACK or PUBREC.
+    #[inline]
     pub(crate) fn raise_acked(&mut self, key: ConnectionKey, ack: &wire_mqtt::Ack<'_>, qos: Qos) {
         if self.rules.wants(EventKind::Acked)
             && let Some((key, session)) = self.session_of(key)

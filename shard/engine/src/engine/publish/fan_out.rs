@@ -368,6 +368,7 @@ impl Clients {
 
     /// A subscriber's delivery options, without identifiers. `None` if No Local applies or the
     /// session has the message already.
+    #[inline]
     fn options_for(
         &mut self,
         streams: &mut Streams,

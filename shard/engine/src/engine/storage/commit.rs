@@ -298,6 +298,7 @@ impl Engine {
 
     /// Parks any packet of a stored session while the journal is overfull, and disconnects the
     /// client on timeout.
+    #[inline]
     pub(crate) fn waits_for_store(
         &mut self,
         key: ConnectionKey,
