@@ -1,1 +1,0 @@
-import "../../assets/index-BONYue_s.js";
