@@ -33,6 +33,7 @@ EXAMPLES = [
     "/configs/authentication",
     "/connectors/mqtt:c",
     "/exhooks/e",
+    "/flows/f",
     "/gateways/stomp",
     "/gateways/stomp/authentication",
     "/gateways/stomp/authentication/users/ada",
@@ -45,6 +46,7 @@ EXAMPLES = [
     "/schema_registry/s",
     "/sources/mqtt:s",
     "/stream/s",
+    "/tenants/acme",
     "/users/ada",
 ]
 
@@ -65,13 +67,15 @@ def agreed_tag(nodes, path):
 
 def create_examples(node):
     closed = f"{HOST}:{free_port()}"
-    ok(node, "POST", f"{AUTHENTICATOR}/users", {"user_id": "ada", "password": PASSWORD})
+    ok(node, "POST", f"{AUTHENTICATOR}/users", {"user_id": "ada", "password": PASSWORD, "is_superuser": True})
     ok(node, "PUT", f"{RULES}/users/ada", acl("#"))
     connector(node, "mqtt", {"server": closed})
     action(node, "mqtt", {"topic": "out"})
     source(node, "mqtt", {"topic": "in"})
     rule(node, 'SELECT * FROM "t"', "mqtt:a", republish("u"))
     running(node, hooks={"publish": ["t"]})
+    ok(node, "PUT", "/flows/f", [{"id": "f", "sql": 'SELECT * FROM "t"'}])
+    ok(node, "PUT", "/tenants/acme", {})
     ok(node, "PUT", "/configs", {"listeners.tcp.shared.bind": f"{HOST}:0"})
     ok(node, "PUT", "/gateways/stomp", {"listeners": [{"type": "tcp", "name": "default", "bind": f"{HOST}:0"}]})
     for path, body in {
@@ -107,7 +111,7 @@ def conditional_writes(document):
 
 
 def test_every_editable_resource_has_one_tag_and_refuses_a_stale_write(start, tmp_path, idle):
-    nodes = form(start, tmp_path, idle, BUILT_IN)
+    nodes = form(start, tmp_path, idle, BUILT_IN | {"tenants.attribute": "tenant", "tenants.isolate": True})
     for node in nodes:
         node.expect_log("exhook|webhook|config_warning|source_|bridge_")
     create_examples(nodes[0])
