@@ -117,7 +117,8 @@ struct Entry {
     client: u64,
     cause: Cause,
     reason: Option<ReasonCode>,
-    detail: Option<Detail>,
+    /// Boxed, because few entries have one.
+    detail: Option<Box<Detail>>,
     /// Whether it occurred for lack of a majority.
     is_in_minority: bool,
     topic: Option<Box<str>>,
@@ -129,7 +130,7 @@ struct Entry {
 impl Entry {
     fn view(&self, clock: WallClock) -> Diagnostic {
         let in_minority = self.cause.in_minority().filter(|_| self.is_in_minority);
-        let (limit, violation) = match self.detail {
+        let (limit, violation) = match self.detail.as_deref().copied() {
             Some(Detail::Limit(limit)) => (Some(limit), None),
             Some(Detail::Violation(it, version)) => (None, Some(it.describe(version))),
             None => (None, None),
@@ -231,8 +232,8 @@ impl RecentDiagnostics {
         let is_same = |entry: &Entry| entry.client == client && entry.cause == cause;
         let known = slots.iter_mut().flatten().find(|entry| {
             is_same(entry)
-                && (entry.reason, entry.detail, entry.is_in_minority)
-                    == (reason, detail, is_in_minority)
+                && (entry.reason, entry.is_in_minority) == (reason, is_in_minority)
+                && entry.detail.as_deref() == detail.as_ref()
                 && entry.topic.as_deref() == topic
         });
         if let Some(entry) = known {
@@ -253,7 +254,7 @@ impl RecentDiagnostics {
                 client,
                 cause,
                 reason,
-                detail,
+                detail: detail.map(Box::new),
                 is_in_minority,
                 topic: topic.map(Into::into),
                 times: 1,
