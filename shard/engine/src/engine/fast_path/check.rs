@@ -56,6 +56,7 @@ pub(super) struct Admitted<'a> {
 
 impl Admitted<'_> {
     /// Counts the run as received, authorized and looked up.
+    #[inline]
     pub(super) fn count_in(&self, counters: &mut Counters, qos: Qos) {
         let count = u64::from(self.count);
         counters.count_allowed(self.acl_reason, self.count);
@@ -237,6 +238,7 @@ impl FastCheck<'_> {
     }
 
     /// Counts the whole run as traffic of the connection.
+    #[inline]
     pub(super) fn count_received(self, run: &Admitted<'_>) {
         self.connection.count_run(run);
     }
@@ -255,11 +257,13 @@ fn is_forwardable(publish: RawPublish<'_>) -> bool {
 
 impl Connection {
     /// Whether it has neither a parked packet nor a rate limit.
+    #[inline]
     pub(crate) const fn is_free(&self) -> bool {
         self.pending.is_none() && self.throttle.is_none()
     }
 
     /// Counts a run as traffic, and as activity for keep-alive.
+    #[inline]
     pub(super) fn count_run(&mut self, run: &Admitted<'_>) {
         self.keep_alive.packet_received(run.origin.now);
         self.received.add(index(run.packets.len()), run.count, 0);
