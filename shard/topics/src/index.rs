@@ -393,7 +393,8 @@ impl<'a> Entry<'a> {
 
     /// The only subscriber, if the filter has exactly one non-shared subscription and no shared one.
     #[must_use]
-    #[inline]
+    #[expect(clippy::inline_always, reason = "every publish would pay for the call")]
+    #[inline(always)]
     pub fn only_subscriber(self) -> Option<Subscriber> {
         self.index.filters.get(self.id).only()
     }

@@ -74,7 +74,8 @@ impl Cached {
     }
 
     /// Like [`Self::is_valid`], but ignores the local matches if this shard has no non-shared subscriber.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "every publish would pay for the call")]
+    #[inline(always)]
     pub(super) fn is_routable(&self, (versions, interest, index): Tables<'_>) -> bool {
         let needs_local = match &self.route {
             Some((_, None)) => true,
