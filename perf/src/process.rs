@@ -109,11 +109,12 @@ impl Running {
     }
 
     /// Starts this program as a relay, and waits until it listens.
-    pub(crate) fn relay(interrupt: &Interrupt) -> Result<Self> {
+    pub(crate) fn relay(options: &[&str], interrupt: &Interrupt) -> Result<Self> {
         let ports = [(); 5].map(|()| Port::reserve());
         let address = ports[0].address();
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["relay", "--address", &address.to_string()]);
+        command.args(options);
         let mut running = Self::spawn(&mut command, ports, temp_dir()?, interrupt)?;
         let connect = |_| Ok(TcpStream::connect(address).map(drop)?);
         running.await_ready(RELAY_TIME, connect)?;

@@ -25,13 +25,16 @@ pub(crate) struct RelayOptions {
     /// Address to listen on; port 0 takes a free one
     #[arg(long, default_value = "127.0.0.1:0")]
     address: SocketAddr,
+    /// Send the frames of each read to one sink of their channel in turn, like a shared subscription
+    #[arg(long)]
+    shared: bool,
 }
 
 /// Serves until the process is killed.
 pub(crate) fn run(options: &RelayOptions) -> Result<()> {
     probe().context("look for io_uring")?;
     raise_open_files().context("raise the limit of open files")?;
-    let (mut event_loop, address) = EventLoop::listen(options.address)?;
+    let (mut event_loop, address) = EventLoop::listen(options.address, options.shared)?;
     println!("{address}");
     loop {
         event_loop.poll()?;

@@ -14,8 +14,13 @@ struct Relay {
 
 impl Relay {
     fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    fn start_with(options: &[&str]) -> Self {
         let mut child = Command::new(env!("CARGO_BIN_EXE_perf"))
             .arg("relay")
+            .args(options)
             .stdout(Stdio::piped())
             .spawn()
             .expect("perf starts");
@@ -140,6 +145,21 @@ fn every_sink_of_a_channel_gets_every_byte_in_order() {
     source.write_all(&bytes).expect("the relay reads");
     for sink in &mut sinks {
         assert!(read(sink, bytes.len()) == bytes);
+    }
+}
+
+#[test]
+fn the_sinks_of_a_shared_channel_take_turns() {
+    if !has_io_uring() {
+        return scripts_testkit::skip("io_uring is not available");
+    }
+    let relay = Relay::start_with(&["--shared"]);
+    let mut sinks = [relay.sink(0), relay.sink(0)];
+    let mut source = relay.source(0, 0);
+    for number in 1..=4 {
+        let (frame, sink) = (frame(number, 10), &mut sinks[usize::from(number % 2)]);
+        source.write_all(&frame).expect("the relay reads");
+        assert_eq!(read(sink, frame.len()), frame);
     }
 }
 

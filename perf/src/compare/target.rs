@@ -63,7 +63,7 @@ impl Target {
     /// Starts a fresh instance for the scenario.
     pub(crate) fn start(&self, scenario: &Scenario, interrupt: &Interrupt) -> Result<Running> {
         match self {
-            Self::Relay => Running::relay(interrupt),
+            Self::Relay => Running::relay(&[], interrupt),
             Self::Broker(adapter, Some(found)) if scenario.counts.is_some() => Running::broker(
                 &adapter.clone().without_purge_delay(),
                 &found.program,

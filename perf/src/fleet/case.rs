@@ -1,20 +1,22 @@
 //! One variant of the fleet, and the servers that it runs on.
 
 use std::fmt::{self, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use loadgen_report::units::Unit;
+use shard_uring::{available_cores, set_affinity};
 
 use super::flashmq;
 use super::sample::{Sample, SystemCalls};
-use super::workload::{Sessions, Variant, Workload};
+use super::workload::{Variant, Workload};
 use crate::adapter::{self, Adapter, Feature, Found, Transport};
-use crate::bench::{Bench, skein};
+use crate::bench::{Bench, concurrently, on_last_cpu, skein};
 use crate::cluster::nodes::Nodes;
 use crate::http_server::HttpServer;
+use crate::load::Load;
 use crate::process::Running;
 
 const TLS_CONFIG: &str = r#"
@@ -46,13 +48,13 @@ const NEEDS: [Feature; 4] = [
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Listener {
+pub(crate) enum Listener {
     Tcp,
     Tls,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Bridge {
+pub(crate) enum Bridge {
     None,
     /// One request per message
     Http,
@@ -61,29 +63,48 @@ pub(super) enum Bridge {
 }
 
 /// A workload, and the deployment that serves it.
-pub(super) struct Case {
-    pub(super) workload: Workload,
-    pub(super) listener: Listener,
-    pub(super) bridge: Bridge,
-    pub(super) nodes: u8,
+pub(crate) struct Case {
+    pub(crate) workload: Workload,
+    pub(crate) listener: Listener,
+    pub(crate) bridge: Bridge,
+    pub(crate) nodes: u8,
+    /// Whether the server runs on the last CPU only, and the generator on the first.
+    pub(crate) is_pinned: bool,
 }
 
 /// A build and configuration of Skein.
-pub(super) struct Skein {
-    pub(super) title: String,
+pub(crate) struct Skein {
+    title: String,
     /// Replaces the program under test.
-    pub(super) program: Option<PathBuf>,
-    pub(super) config: String,
+    program: Option<PathBuf>,
+    config: String,
 }
 
 /// A system under test.
-pub(super) enum Server {
+pub(crate) enum Server {
     Skein(Skein),
     Other(Box<Adapter>, Found),
     Relay,
 }
 
 impl Server {
+    /// Skein with further settings. `program` replaces the one under test.
+    pub(crate) fn skein(program: Option<&Path>, shards: u32, config: &str) -> Result<Self> {
+        let plural = if shards == 1 { "" } else { "s" };
+        let mut title = program.map_or("Skein".to_owned(), |it| it.display().to_string());
+        let program = program.map(Path::canonicalize).transpose();
+        let program = program.with_context(|| format!("find {title}"))?;
+        write!(title, ", {shards} shard{plural}")?;
+        if !config.is_empty() {
+            write!(title, ", {config}")?;
+        }
+        Ok(Self::Skein(Skein {
+            title,
+            program,
+            config: format!("node.shards = {shards}\n{config}\n"),
+        }))
+    }
+
     /// Another broker, if it is installed.
     pub(super) fn find(adapter: Adapter) -> Result<Option<Self>> {
         let found = adapter::find(&adapter)?;
@@ -100,7 +121,8 @@ impl Server {
         match self {
             Self::Skein(variant) => &variant.title,
             Self::Other(adapter, _) => &adapter.title,
-            Self::Relay => "bare relay",
+            Self::Relay if cfg!(debug_assertions) => "Floor, debug build",
+            Self::Relay => "Floor",
         }
     }
 
@@ -121,26 +143,34 @@ impl Server {
             }
             Self::Relay => {
                 case.listener == Listener::Tcp
-                    && case.workload.sessions == Sessions::Clean
-                    && case.workload.variant == Variant::Base
+                    && matches!(case.workload.variant, Variant::Base | Variant::Group)
             }
         }
     }
 
     /// Measures the case on a fresh instance.
     pub(super) fn measure(&self, bench: &Bench, case: &Case, calls: SystemCalls) -> Result<Sample> {
+        let run = || self.run(bench, case, calls);
+        if case.is_pinned {
+            on_last_cpu(run)
+        } else {
+            run()
+        }
+    }
+
+    fn run(&self, bench: &Bench, case: &Case, calls: SystemCalls) -> Result<Sample> {
         match self {
             Self::Skein(variant) => case.run_on_skein(bench, variant, calls),
             Self::Other(adapter, found) => {
                 let broker = Running::broker(adapter, &found.program, &bench.interrupt)?;
-                if self.is_flashmq() {
+                if self.is_flashmq() && !case.is_pinned {
                     flashmq::pin(&broker, &bench.interrupt)?;
                 }
                 run_and_kill(broker, |nodes| case.run(bench, nodes, calls))
             }
             Self::Relay => {
-                let relay = Running::relay(&bench.interrupt)?;
-                Sample::take(bench, case.workload.for_relay(), &mut [relay], calls)
+                let relay = Running::relay(&["--shared"], &bench.interrupt)?;
+                case.sample(bench, case.workload.for_relay(), &mut [relay], calls)
             }
         }
     }
@@ -194,7 +224,24 @@ impl Case {
         }
         let flags = self.transport().into_iter().flat_map(Transport::arguments);
         load.arguments.extend(flags.copied().map(str::to_owned));
-        Sample::take(bench, load, nodes, calls)
+        self.sample(bench, load, nodes, calls)
+    }
+
+    fn sample(
+        &self,
+        bench: &Bench,
+        load: Load,
+        nodes: &mut [Running],
+        calls: SystemCalls,
+    ) -> Result<Sample> {
+        let take = || {
+            if self.is_pinned {
+                set_affinity(&available_cores()[..1]).context("set the CPU affinity")?;
+            }
+            Sample::take(bench, load, nodes, calls)
+        };
+        // The generator inherits the affinity of this new thread.
+        Ok(concurrently(take, || Ok(()))?.0)
     }
 }
 
@@ -209,6 +256,9 @@ impl fmt::Display for Case {
             Variant::Overlap => ", overlapping filters",
             Variant::Large => ", large payloads",
             Variant::NewTopics => ", new topics",
+            Variant::Group => ", group",
+            Variant::ManyTopics => ", many topics",
+            Variant::Statuses => ", retained statuses",
         })?;
         if self.listener == Listener::Tls {
             out.write_str(", TLS")?;

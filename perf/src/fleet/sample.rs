@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use scripts_testkit::Port;
 
 use super::system_calls;
-use super::threads::{SHARDS, Threads, wake_ups};
+use super::threads::{SHARDS, Switches, Threads};
 use crate::bench::Bench;
 use crate::cluster::forwarding::loopback_bytes;
 use crate::load::Load;
@@ -19,8 +19,7 @@ use crate::process::Running;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sample {
     pub(crate) threads: Threads,
-    /// Voluntary context switches.
-    pub(crate) wake_ups: f64,
+    pub(crate) switches: Switches,
     pub(crate) system_calls: f64,
     pub(crate) syncs: f64,
     /// Client and cluster traffic, with all headers.
@@ -40,7 +39,7 @@ pub(crate) struct Sample {
 /// The counters at one end of the sample.
 struct Reading {
     at: Instant,
-    wake_ups: f64,
+    switches: Switches,
     threads: Threads,
     network_bytes: f64,
 }
@@ -107,7 +106,7 @@ impl Sample {
         let due = earlier.chain([stage]).map(|it| it.messages.acknowledged);
         Ok(Self {
             threads: last.threads.minus(&first.threads).per(count),
-            wake_ups: (last.wake_ups - first.wake_ups) / count,
+            switches: last.switches.since(first.switches, count),
             system_calls: calls_per_s.unwrap_or(f64::NAN) / messages_per_s,
             syncs: syncs / count,
             network_bytes: (last.network_bytes - first.network_bytes) / count,
@@ -130,7 +129,7 @@ impl Reading {
         Ok(Self {
             at: Instant::now(),
             threads: Threads::read(pids),
-            wake_ups: wake_ups(pids),
+            switches: Switches::read(pids),
             network_bytes: loopback_bytes()?,
         })
     }

@@ -34,6 +34,16 @@ pub(crate) struct Pool {
     pub(crate) median: f64,
 }
 
+/// Context switches.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Switches {
+    /// The voluntary ones, of all threads and of Skein's shards.
+    pub(crate) wake_ups: f64,
+    pub(crate) shard_wake_ups: f64,
+    /// The involuntary ones.
+    pub(crate) preemptions: f64,
+}
+
 impl Threads {
     /// The time since each thread of these processes started.
     pub(crate) fn read(pids: &[u32]) -> Self {
@@ -130,13 +140,29 @@ impl Threads {
     }
 }
 
-/// The voluntary context switches of the live threads of these processes.
-pub(super) fn wake_ups(pids: &[u32]) -> f64 {
-    let read = |task: PathBuf| {
-        let status = Status::from_file(task.join("status")).ok()?;
-        status.voluntary_ctxt_switches.map(float)
-    };
-    pids.iter().copied().flat_map(tasks).filter_map(read).sum()
+impl Switches {
+    /// The counts of the live threads of these processes.
+    pub(super) fn read(pids: &[u32]) -> Self {
+        let (mut all, threads) = (Self::default(), pids.iter().copied().flat_map(tasks));
+        for status in threads.filter_map(|it| Status::from_file(it.join("status")).ok()) {
+            let wake_ups = status.voluntary_ctxt_switches.map_or(0.0, float);
+            all.wake_ups += wake_ups;
+            if status.name.starts_with(SHARDS) {
+                all.shard_wake_ups += wake_ups;
+            }
+            all.preemptions += status.nonvoluntary_ctxt_switches.map_or(0.0, float);
+        }
+        all
+    }
+
+    /// The counts since `earlier`, divided by `count`.
+    pub(super) fn since(self, earlier: Self, count: f64) -> Self {
+        Self {
+            wake_ups: (self.wake_ups - earlier.wake_ups) / count,
+            shard_wake_ups: (self.shard_wake_ups - earlier.shard_wake_ups) / count,
+            preemptions: (self.preemptions - earlier.preemptions) / count,
+        }
+    }
 }
 
 fn tasks(pid: u32) -> impl Iterator<Item = PathBuf> {

@@ -4,9 +4,8 @@ use clap::ValueEnum;
 
 use crate::load::Load;
 
-/// Payload sizes of telemetry with their weights, and their mean.
+/// Payload sizes of telemetry with their weights.
 const SIZES: &str = "64:50,256:40,1024:9,4096:1";
-const SIZE_MEAN: u32 = 268;
 const SIZES_LARGE: &str = "9000..32768";
 
 /// One message in this many is a command, and one device in this many receives commands.
@@ -45,6 +44,22 @@ pub(crate) enum Variant {
     Large,
     /// No topic repeats, so every message misses the route cache, as in a very large fleet
     NewTopics,
+    /// Only telemetry of 256 bytes to the shared subscription: no commands, wills or reconnects
+    Group,
+    /// Like `group`, but no topic repeats, and each consumer has its own wildcard filter
+    ManyTopics,
+    /// Like `group`, but messages are retained, and each consumer has its own wildcard filter
+    Statuses,
+}
+
+impl Sessions {
+    /// The keys of a group in a scenario file.
+    fn keys(self) -> &'static str {
+        match self {
+            Self::Clean => "",
+            Self::Persistent => "clean_start = false\nsession_expiry_s = 3600",
+        }
+    }
 }
 
 impl Variant {
@@ -52,7 +67,13 @@ impl Variant {
         match self {
             Self::Qos0 => 0,
             Self::Qos2 => 2,
-            Self::Base | Self::Overlap | Self::Large | Self::NewTopics => 1,
+            Self::Base
+            | Self::Overlap
+            | Self::Large
+            | Self::NewTopics
+            | Self::Group
+            | Self::ManyTopics
+            | Self::Statuses => 1,
         }
     }
 }
@@ -72,8 +93,19 @@ pub(crate) struct Workload {
 impl Workload {
     /// Messages at Poisson times.
     pub(crate) fn open_loop(self) -> Load {
-        let commands = self.rate / COMMAND_EVERY;
-        self.fleet(&poisson(self.rate - commands), &poisson(commands))
+        let (commands, consumers) = (self.rate / COMMAND_EVERY, self.consumers);
+        let (own, device) = ("fleet/${i}/#", format!("fleet/${{i%{consumers}}}/d${{i}}"));
+        match self.variant {
+            Variant::Group => self.telemetry("$share/backend/fleet/#", "fleet/d${i}", false),
+            Variant::ManyTopics => self.telemetry(own, &format!("{device}/${{s}}"), false),
+            Variant::Statuses => self.telemetry(own, &device, true),
+            Variant::Base
+            | Variant::Qos0
+            | Variant::Qos2
+            | Variant::Overlap
+            | Variant::Large
+            | Variant::NewTopics => self.fleet(&poisson(self.rate - commands), &poisson(commands)),
+        }
     }
 
     /// Saturation: every client publishes again as soon as its last message is delivered.
@@ -81,35 +113,41 @@ impl Workload {
         self.fleet("window = 1", "window = 1")
     }
 
-    /// As much as the relay supports: telemetry of the mean size to one consumer.
-    pub(super) fn for_relay(self) -> Load {
-        let (devices, pace) = (self.devices, poisson(self.rate));
+    /// As much as the relay supports, which is [`Variant::Group`] without sessions.
+    pub(super) fn for_relay(mut self) -> Load {
+        (self.sessions, self.variant) = (Sessions::Clean, Variant::Group);
+        let mut load = self.open_loop();
+        load.arguments.push("--raw".to_owned());
+        load
+    }
+
+    /// Devices that only publish, and consumers that only subscribe.
+    fn telemetry(self, filter: &str, topic: &str, retain: bool) -> Load {
+        let (devices, consumers) = (self.devices, self.consumers);
+        let (session, pace) = (self.sessions.keys(), poisson(self.rate));
         let groups = format!(
             r#"
 [[group]]
-name = "consumer"
-clients = 1
-subscribe = [{{ filter = "fleet/#", qos = 1 }}]
+name = "consumers"
+clients = {consumers}
+subscribe = [{{ filter = "{filter}", qos = 1 }}]
+{session}
 
 [[group]]
 name = "devices"
 clients = {devices}
-publish = {{ topic = "fleet/d${{i}}/telemetry/0", qos = 1, size = {SIZE_MEAN}, {pace} }}
+publish = {{ topic = "{topic}", qos = 1, size = 256, retain = {retain}, {pace} }}
+{session}
 "#
         );
-        let mut load = self.load(&groups, &["consumer"], &["devices"], "");
-        load.arguments.push("--raw".to_owned());
-        load
+        self.load(&groups, &["consumers"], &["devices"], "")
     }
 
     /// A publisher has one topic, so each device that receives commands has its own sender.
     fn fleet(self, telemetry_pace: &str, command_pace: &str) -> Load {
         let (devices, consumers) = (self.devices, self.consumers);
         let (senders, reconnects) = (devices / COMMAND_EVERY, self.rate / RECONNECT_EVERY);
-        let session = match self.sessions {
-            Sessions::Clean => "",
-            Sessions::Persistent => "clean_start = false\nsession_expiry_s = 3600",
-        };
+        let session = self.sessions.keys();
         let leaf = if self.variant == Variant::NewTopics {
             "${r}-${s}"
         } else {
@@ -166,7 +204,7 @@ publish = {{ topic = "fleet/d${{i}}/commands/{leaf}", qos = {qos}, size = "32..2
     /// Adds the stages. The sample begins in the second warm-up, so that reading the counters delays
     /// no measured message. The traffic continues until the sampler ends the overtime.
     fn load(self, groups: &str, subscribers: &[&str], publishers: &[&str], churn: &str) -> Load {
-        let (seconds, warm_up) = (self.seconds, self.seconds.div_ceil(4).min(5));
+        let (seconds, warm_up) = (self.seconds, self.seconds.min(20) * 250);
         let all = [subscribers, publishers].concat();
         let text = format!(
             r#"
@@ -175,7 +213,7 @@ run.version = 5
 stage = [
   {{ name = "subscribe", until = "sent", at_most = "1m", do = [{{ verb = "connect", groups = {subscribers:?}, window = {CONNECT_WINDOW} }}] }},
   {{ name = "connect", until = "sent", at_most = "1m", do = [{{ verb = "connect", groups = {publishers:?}, window = {CONNECT_WINDOW} }}] }},
-  {{ name = "warm-up", until = "{warm_up}s", do = [{{ verb = "publish", groups = {publishers:?} }}, {churn}] }},
+  {{ name = "warm-up", until = "{warm_up}ms", do = [{{ verb = "publish", groups = {publishers:?} }}, {churn}] }},
   {{ name = "warm-up 2", until = "50ms", do = [] }},
   {{ name = "measure", until = "{seconds}s", measured = true, do = [] }},
   {{ name = "overtime", until = "30s", do = [] }},

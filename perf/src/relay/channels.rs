@@ -4,7 +4,7 @@ use shard_uring::SocketKey;
 
 use super::limits::CHANNELS_MAX;
 
-/// Sources and sinks under one number: every byte of each source goes to every sink.
+/// Sources and sinks under one number: every byte of each source goes to every sink, or to one if it is shared.
 #[derive(Default)]
 pub(super) struct Channel {
     pub(super) sinks: Vec<Sink>,
@@ -16,6 +16,8 @@ pub(super) struct Channel {
     pub(super) waiting: Vec<usize>,
     /// Whether bytes were forwarded without tracking frame boundaries.
     pub(super) unframed: bool,
+    /// The index of the sink whose turn it is, if the channel is shared.
+    pub(super) turn: Option<usize>,
 }
 
 /// Where a channel's bytes go.

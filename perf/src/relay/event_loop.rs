@@ -22,11 +22,13 @@ pub(super) struct EventLoop {
     ready: Vec<usize>,
     events: Vec<Event>,
     buffer: Vec<u8>,
+    /// Whether the sinks of a channel take turns.
+    is_shared: bool,
 }
 
 impl EventLoop {
     /// Listens; returns the address as well.
-    pub(super) fn listen(address: SocketAddr) -> Result<(Self, SocketAddr)> {
+    pub(super) fn listen(address: SocketAddr, is_shared: bool) -> Result<(Self, SocketAddr)> {
         let mut driver = Driver::new(DriverSettings::default()).context("create an io_uring")?;
         let settings = ListenerSettings {
             reuse_port: false,
@@ -42,6 +44,7 @@ impl EventLoop {
             ready: Vec::new(),
             events: Vec::new(),
             buffer: vec![0; READ_BYTES],
+            is_shared,
         };
         Ok((event_loop, address))
     }
@@ -155,6 +158,7 @@ impl EventLoop {
         };
         peer.state = match role {
             Role::Sink => {
+                entry.turn = self.is_shared.then_some(0);
                 entry.sinks.push(Sink {
                     peer: number,
                     socket,
@@ -190,7 +194,7 @@ impl EventLoop {
         };
         let channel = self.channels.channel(source.channel)?;
         let received = &self.buffer[..bytes];
-        if channel.sources == 1 && source.tail.is_empty() {
+        if channel.sources == 1 && !self.is_shared && source.tail.is_empty() {
             channel.unframed |= bytes > 0;
             push(&mut self.driver, channel, received);
         } else {

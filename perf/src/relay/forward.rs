@@ -39,19 +39,24 @@ pub(super) fn receive(
     }
 }
 
-/// Queues bytes for every sink: a copy for one, the same bytes for many.
-pub(super) fn push(driver: &mut Driver, channel: &Channel, bytes: &[u8]) {
-    if let [sink] = channel.sinks[..] {
+/// Queues bytes for every sink, or for the next one of a shared channel: a copy for one, the same bytes for many.
+pub(super) fn push(driver: &mut Driver, channel: &mut Channel, bytes: &[u8]) {
+    let mut sinks = &channel.sinks[..];
+    if sinks.is_empty() || bytes.is_empty() {
+        return;
+    }
+    if let Some(turn) = &mut channel.turn {
+        *turn = (*turn + 1) % sinks.len();
+        sinks = &sinks[*turn..=*turn];
+    }
+    if let [sink] = sinks {
         if let Some(output) = driver.output(sink.socket, bytes.len()) {
             output.push(bytes);
         }
         return;
     }
-    if channel.sinks.is_empty() {
-        return;
-    }
     let shared = SharedBytes::new(Arc::new(bytes.to_vec()), |bytes| bytes);
-    for sink in &channel.sinks {
+    for sink in sinks {
         if let Some(output) = driver.output(sink.socket, 0) {
             output.push_shared(shared.clone());
         }
@@ -61,7 +66,7 @@ pub(super) fn push(driver: &mut Driver, channel: &Channel, bytes: &[u8]) {
 /// Queues the complete frames in `tail` and `received`, and returns the remainder.
 pub(super) fn push_framed(
     driver: &mut Driver,
-    channel: &Channel,
+    channel: &mut Channel,
     tail: &[u8],
     received: &[u8],
 ) -> Result<Vec<u8>, InvalidFrame> {
