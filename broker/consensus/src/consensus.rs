@@ -4,6 +4,7 @@ mod controller;
 mod exclusions;
 mod maintenance;
 mod recovery;
+mod reports;
 mod running;
 
 use core::fmt;
@@ -105,7 +106,8 @@ pub(crate) struct Shared {
     pub(crate) is_retired: AtomicBool,
     /// Runs discovery and the controller.
     task: OnceLock<AbortHandle>,
-    reports: controller::Inbox,
+    reports: reports::Inbox,
+    sent: reports::Outbox,
     exclusions: exclusions::Exclusions,
     stop_notice: recovery::StopNotice,
 }
@@ -143,7 +145,8 @@ impl Consensus {
             wake_discovery: Notify::new(),
             is_retired: AtomicBool::new(false),
             task: OnceLock::new(),
-            reports: controller::Inbox::default(),
+            reports: reports::Inbox::default(),
+            sent: reports::Outbox::default(),
             exclusions: exclusions::Exclusions::default(),
             stop_notice: recovery::StopNotice::default(),
         }));

@@ -12,12 +12,9 @@ use tracing::{debug, info, warn};
 
 use crate::group::Status;
 use crate::network::{Request, call};
-use crate::tick::next_tick;
+use crate::tick::{TICK, next_tick};
 use crate::voters::Roster;
 use crate::{Consensus, Peer, State, voters};
-
-/// The period of the rounds.
-const INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long a node may take to answer a status request.
 pub(crate) const POLL_TIME: Duration = Duration::from_secs(1);
@@ -25,7 +22,7 @@ pub(crate) const POLL_TIME: Duration = Duration::from_secs(1);
 /// How long a node may take to send its state, and a change of membership to commit.
 const TRANSFER_TIME: Duration = Duration::from_secs(5);
 
-/// The pause before a node that did not answer is polled again.
+/// The pause before a member, or a node that did not answer, is polled again.
 const RETRY: Duration = Duration::from_secs(1);
 
 /// The last poll of a node that is up.
@@ -65,7 +62,7 @@ impl Discovery {
                 }
                 discovery.failure = failure;
             }
-            _ = timeout_at(next_tick(INTERVAL), shared.wake_discovery.notified()).await;
+            _ = timeout_at(next_tick(TICK), shared.wake_discovery.notified()).await;
         }
     }
 
@@ -138,7 +135,7 @@ impl Discovery {
     }
 
     /// Polls all nodes that are not known as members, and the member that was polled longest ago. The leader also polls all
-    /// voters, so that it notices at once when one resigns.
+    /// voters, and those that are draining in every round, so that it notices at once when one resigns.
     async fn poll(&mut self, peers: &[Peer], roster: &Roster) {
         let is_leader = self.consensus.running().is_some_and(|it| it.is_leader());
         let up = || peers.iter().filter(|peer| peer.is_up);
@@ -152,9 +149,10 @@ impl Discovery {
                 at,
                 status: Some(status),
             }) => {
+                let is_watched = is_leader && roster.voters.contains(&status.id);
                 !roster.members.contains_key(&status.id)
-                    || is_leader && roster.voters.contains(&status.id)
-                    || Some(*at) == oldest && at.elapsed() >= RETRY
+                    || is_watched && peer.is_draining
+                    || (is_watched || Some(*at) == oldest) && at.elapsed() >= RETRY
             }
         };
         let host = &*self.consensus.0.host;

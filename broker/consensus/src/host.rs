@@ -12,6 +12,8 @@ pub struct Peer {
     pub node: String,
     /// Whether it is believed to run.
     pub is_up: bool,
+    /// Whether it has announced that it is being evacuated.
+    pub is_draining: bool,
 }
 
 /// The network, the clock and randomness.

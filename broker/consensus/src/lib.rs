@@ -37,4 +37,4 @@ pub use host::{Host, Peer};
 pub use map::{CommittedMap, MapId, MapSettings, Parent, Report};
 pub use state::{Entry, Proposal, Revision, State, Values};
 pub use store::read_backup;
-pub use tick::next_tick;
+pub use tick::{TICK, next_tick};

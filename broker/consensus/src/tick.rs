@@ -5,6 +5,9 @@ use std::sync::LazyLock;
 
 use tokio::time::Instant;
 
+/// The period of the tasks that an idle node runs most often. Longer periods are multiples of it.
+pub const TICK: Duration = Duration::from_millis(200);
+
 /// The time from which all periods count.
 static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
 

@@ -181,6 +181,7 @@ mod tests {
             peers.extend((id > 0 && kind != '-').then_some(Peer {
                 node,
                 is_up: kind != 'd',
+                is_draining: false,
             }));
         }
         let next = roster.wanted(&statuses["0"], &peers, &statuses);

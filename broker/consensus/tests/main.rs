@@ -60,6 +60,7 @@ impl Host for Link {
         let peer = |node: &String| Peer {
             node: node.clone(),
             is_up: net.reach(&self.1, node).is_some(),
+            is_draining: net.draining.contains(node),
         };
         let is_member = net.nodes.contains_key(&self.1) && !net.left.contains(&self.1);
         is_member.then(|| others.map(peer).collect())
@@ -429,6 +430,20 @@ async fn draining_nodes_give_up_their_votes_down_to_the_last() {
         cluster.start(first).await;
         cluster.start(second).await;
         assert_eq!(cluster.settle().await, ["x"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_draining_follower_loses_its_vote_without_waiting_for_the_periodic_poll() {
+    for phase_ms in [0, 300, 600, 900] {
+        let cluster = Cluster::of(&["a", "b", "c"]).await;
+        sleep(Duration::from_millis(phase_ms)).await;
+        let leader = cluster.node("a").overview().leader.unwrap();
+        let follower = if leader == "a" { "b" } else { "a" }.to_owned();
+        cluster.net().draining.insert(follower.clone());
+        sleep(Duration::from_millis(300)).await;
+        let voters = cluster.node(&leader).overview().voters;
+        assert!(!voters.contains(&follower), "phase {phase_ms}");
     }
 }
 

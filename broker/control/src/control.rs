@@ -8,6 +8,7 @@ use std::sync::{Arc, LazyLock, Mutex, OnceLock, RwLock};
 use axum::Router;
 use broker_access::Policy;
 use broker_config::{Effective, Override};
+use broker_consensus::{TICK, next_tick};
 use shard_engine::{AdminQuery, Discard, Discards, Settings, SlowSettings};
 use shard_runtime::{BoundListener, ClusterPorts, SharedTls, StoreHandle};
 use tokio::net::TcpListener;
@@ -33,7 +34,7 @@ use crate::tasks::presence::PresenceRecorder;
 use crate::tasks::{group_gaps, metering, publisher, queue_alarms, revoker, sampler, warnings};
 
 /// The pause between two checks for a disk failure.
-const DISK_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const DISK_CHECK_INTERVAL: Duration = TICK.saturating_mul(2);
 
 /// The settings with which the control plane starts.
 pub struct ControlSettings {
@@ -361,7 +362,7 @@ impl Control {
             if let Some(cause) = self.shared.disk_failure() {
                 return cause;
             }
-            tokio::time::sleep(DISK_CHECK_INTERVAL).await;
+            tokio::time::sleep_until(next_tick(DISK_CHECK_INTERVAL)).await;
         }
     }
 

@@ -4,54 +4,46 @@
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use cluster_link::{FeatureLevel, NodeId};
 use shard_replication::{Balancer, Command, Controller, Exclusion, PartitionMap, Registration};
 use tokio::task::JoinSet;
-use tokio::time::{Instant as TokioInstant, sleep_until, timeout};
+use tokio::time::{Instant as TokioInstant, timeout};
 use wire_message::Instant;
 
 use super::{ATTEMPT_TIME, Consensus, LEADER_TIME, Running, Shared};
-use crate::limits::REPORTS_MAX;
 use crate::map::MapChange;
 use crate::network::{Request, call};
 use crate::raft::Change;
-use crate::store::lock;
-use crate::tick::next_tick;
 use crate::{CommittedMap, Host, MapId, MapSettings, Report};
-
-/// The period of the rounds. All commands of a round share one log entry.
-const INTERVAL: Duration = Duration::from_millis(50);
-
-/// The reports since the last round.
-#[derive(Default)]
-pub(super) struct Inbox(Mutex<Vec<Report>>);
-
-impl Inbox {
-    pub(super) fn push(&self, report: Report) {
-        let mut reports = lock(&self.0);
-        if reports.len() < REPORTS_MAX {
-            reports.push(report);
-        }
-    }
-
-    fn take(&self) -> Vec<Report> {
-        core::mem::take(&mut *lock(&self.0))
-    }
-}
 
 impl Consensus {
     /// Sends the heartbeat to all voters, and the proposals to the leader, without waiting. Either may be lost.
+    ///
+    /// Only the leader acts on heartbeats, and only its own decide a failover of the controller. So other nodes leave out
+    /// most unchanged ones to the other voters.
     pub fn report(&self, mut report: Report) {
+        let Shared { settings, sent, .. } = &*self.0;
         let mut proposals = core::mem::take(&mut report.proposals);
         let overview = self.overview();
+        let is_for_all = settings
+            .map
+            .is_none_or(|it| sent.claim_broadcast(&report, it.failover_timeout))
+            || overview
+                .leader
+                .as_ref()
+                .is_none_or(|it| *it == settings.node);
         for voter in overview.voters {
+            let is_leader = overview.leader.as_ref() == Some(&voter);
+            if !is_for_all && !is_leader {
+                continue;
+            }
             let mut copy = report.clone();
-            if overview.leader.as_ref() == Some(&voter) {
+            if is_leader {
                 copy.proposals = core::mem::take(&mut proposals);
             }
-            if voter == self.0.settings.node {
+            if voter == settings.node {
                 self.0
                     .exclusions
                     .handle_reply(voter, self.receive_report(copy));
@@ -72,6 +64,11 @@ impl Consensus {
         self.0.exclusions.own()
     }
 
+    /// Waits until a reply says that this node is excluded. For one task at a time.
+    pub async fn until_excluded(&self) {
+        self.0.exclusions.excluded.notified().await;
+    }
+
     pub(super) fn receive_report(&self, report: Report) -> Option<Exclusion> {
         let node = report.heartbeat.registration.member.node;
         self.0.reports.push(report);
@@ -86,13 +83,16 @@ pub(super) async fn run(consensus: Consensus) {
         return;
     };
     let (start, mut previous) = (TokioInstant::now(), Instant::ZERO);
-    let mut controller = Controller::new(settings.failover_timeout, previous);
-    let mut balancer = Balancer::new(settings.failover_timeout);
+    let clock = |at: TokioInstant| Instant::ZERO + (at - start);
+    let failover_timeout = settings.failover_timeout;
+    let mut controller = Controller::new(failover_timeout, previous);
+    let mut balancer = Balancer::new(failover_timeout);
     let (mut founders, mut previous_map) = (Founders::default(), None);
     let (mut commit, mut importers) = (Commit::default(), BTreeSet::new());
     loop {
-        sleep_until(next_tick(INTERVAL)).await;
-        let (now, reports) = (Instant::ZERO + start.elapsed(), shared.reports.take());
+        let reports = shared.reports.next_round(failover_timeout).await;
+        let now = clock(TokioInstant::now());
+        let reports = reports.into_iter().map(|(at, it)| (clock(at), it));
         let voter = consensus
             .running()
             .filter(|it| it.roster().voters.contains(&it.id));
@@ -104,14 +104,12 @@ pub(super) async fn run(consensus: Consensus) {
         let upgrade = current
             .as_ref()
             .and_then(|it| MapChange::raise(&it.map, FeatureLevel::OLDEST));
-        if map_id != previous_map
-            || upgrade.is_some()
-            || now.since(previous) > settings.failover_timeout / 2
-        {
-            controller = Controller::new(settings.failover_timeout, now);
+        let was_suspended = now.since(previous) > failover_timeout / 2;
+        if map_id != previous_map || upgrade.is_some() || was_suspended {
+            controller = Controller::new(failover_timeout, now);
         }
         if map_id != previous_map {
-            balancer = Balancer::new(settings.failover_timeout);
+            balancer = Balancer::new(failover_timeout);
         }
         (previous, previous_map) = (now, map_id);
         let led = current
@@ -128,7 +126,7 @@ pub(super) async fn run(consensus: Consensus) {
             upgrade
         } else if let Some(CommittedMap { id, map, .. }) = current {
             let known = (id, map.as_ref());
-            let proposals = handle_reports(&mut controller, &mut importers, reports, known, now);
+            let proposals = handle_reports(&mut controller, &mut importers, reports, known);
             let mut commands = Vec::new();
             controller.reconcile(&map, now, &mut commands);
             if commands.is_empty() && running.is_leader() {
@@ -144,14 +142,12 @@ pub(super) async fn run(consensus: Consensus) {
             MapChange::batch(&map, commands, &importers)
                 .or_else(|| raise_level(&map, &running, shared))
         } else {
-            founders.update(reports, settings.failover_timeout, now);
+            founders.update(reports, failover_timeout, now);
             founders.create(&running, settings, &*shared.host)
         };
         if let Some(change) = change.filter(|_| running.is_leader()) {
             // What is lost here is proposed again in a later round.
-            commit
-                .start(running, change, settings.failover_timeout / 3)
-                .await;
+            commit.start(running, change, failover_timeout / 3).await;
         }
     }
 }
@@ -161,12 +157,11 @@ pub(super) async fn run(consensus: Consensus) {
 fn handle_reports(
     controller: &mut Controller,
     importers: &mut BTreeSet<NodeId>,
-    reports: Vec<Report>,
+    reports: impl IntoIterator<Item = (Instant, Report)>,
     (id, map): (MapId, &PartitionMap),
-    now: Instant,
 ) -> Vec<Command> {
     let mut proposals = Vec::new();
-    for mut report in reports {
+    for (arrived, mut report) in reports {
         if report.follows.is_none_or(|follows| follows == id) {
             let node = report.heartbeat.registration.member.node;
             if report.importing.contains(&node.to_string()) {
@@ -178,7 +173,7 @@ fn handle_reports(
             } else {
                 importers.remove(&node);
             }
-            controller.handle_heartbeat(report.heartbeat, now);
+            controller.handle_heartbeat(report.heartbeat, arrived);
             proposals.extend(report.proposals);
         }
     }
@@ -242,10 +237,15 @@ impl Commit {
 struct Founders(BTreeMap<NodeId, (Instant, Report)>);
 
 impl Founders {
-    fn update(&mut self, reports: Vec<Report>, lifetime: Duration, now: Instant) {
-        for report in reports {
+    fn update(
+        &mut self,
+        reports: impl Iterator<Item = (Instant, Report)>,
+        lifetime: Duration,
+        now: Instant,
+    ) {
+        for (arrived, report) in reports {
             let node = report.heartbeat.registration.member.node;
-            self.0.insert(node, (now, report));
+            self.0.insert(node, (arrived, report));
         }
         self.0.retain(|_, (at, _)| now.since(*at) < lifetime);
     }
@@ -341,9 +341,10 @@ mod tests {
                 proposals: vec![Command::Imported(node)],
             };
             let (current, now) = ((MapId::UNKNOWN, &map), Instant::ZERO);
-            let (mut controller, mut importers) = (Controller::new(INTERVAL, now), BTreeSet::new());
+            let (mut controller, mut importers) =
+                (Controller::new(LEADER_TIME, now), BTreeSet::new());
             let proposals =
-                handle_reports(&mut controller, &mut importers, vec![report], current, now);
+                handle_reports(&mut controller, &mut importers, [(now, report)], current);
             assert_eq!(!proposals.is_empty(), counts);
         }
     }

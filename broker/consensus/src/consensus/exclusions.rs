@@ -6,6 +6,7 @@ use std::sync::Mutex;
 
 use cluster_link::NodeId;
 use shard_replication::Exclusion;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::store::lock;
@@ -18,6 +19,8 @@ pub(super) struct Exclusions {
     /// The committed decisions of this node's controller; empty unless it leads.
     decided: Mutex<BTreeMap<NodeId, Exclusion>>,
     own: Mutex<Option<Reply>>,
+    /// Notified by each reply with a reason.
+    pub(super) excluded: Notify,
 }
 
 struct Reply {
@@ -38,7 +41,10 @@ impl Exclusions {
     pub(super) fn handle_reply(&self, voter: String, reason: Option<Exclusion>) {
         let (mut own, at) = (lock(&self.own), Instant::now());
         match reason {
-            Some(reason) => *own = Some(Reply { voter, reason, at }),
+            Some(reason) => {
+                *own = Some(Reply { voter, reason, at });
+                self.excluded.notify_one();
+            }
             None => _ = own.take_if(|it| it.voter == voter),
         }
     }

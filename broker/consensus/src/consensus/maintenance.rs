@@ -128,7 +128,11 @@ impl Consensus {
         for member in roster.members.values() {
             if peers.iter().all(|peer| peer.node != member.node) {
                 let (node, is_up) = (member.node.clone(), statuses.contains_key(&member.node));
-                peers.push(Peer { node, is_up });
+                peers.push(Peer {
+                    node,
+                    is_up,
+                    is_draining: false,
+                });
             }
         }
         roster.members.contains_key(&own.id)

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use cluster_link::{FeatureLevel, NodeId};
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
 use super::{ATTEMPT_TIME, Consensus, LEADER_TIME, Shared};
@@ -15,6 +15,7 @@ use crate::group::{Group, Status};
 use crate::limits::EARLIER_MAPS_MAX;
 use crate::network::{MemberRequest, Request, call};
 use crate::store::lock;
+use crate::tick::{TICK, next_tick};
 use crate::{CommittedMap, Parent, State};
 
 /// How long one of two voters waits for the other after its shutdown, so that a restart needs no recovery.
@@ -24,7 +25,7 @@ const RESTART_TIME: Duration = Duration::from_secs(30);
 const SHUTDOWN_TIME: Duration = Duration::from_secs(10);
 
 /// The pause between two checks for a majority.
-const INTERVAL: Duration = Duration::from_millis(500);
+const INTERVAL: Duration = TICK.saturating_mul(2);
 
 /// The Raft ID of the voter that has announced its shutdown, and when.
 ///
@@ -244,7 +245,7 @@ pub(super) async fn run(consensus: Consensus) {
     let mut waited = Duration::ZERO;
     loop {
         // Counting the rounds leaves out any time for which the process was suspended.
-        sleep(INTERVAL).await;
+        sleep_until(next_tick(INTERVAL)).await;
         waited += INTERVAL;
         match consensus.recovery_delay() {
             // `recover` spends the rest of the delay looking for a leader.

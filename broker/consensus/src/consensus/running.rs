@@ -17,12 +17,9 @@ use crate::group::{Backup, Group, Member, Status};
 use crate::limits::ENTRIES_MAX;
 use crate::network::Network;
 use crate::store::{LogStore, Record, StateMachine};
-use crate::tick::next_tick;
+use crate::tick::{TICK, next_tick};
 use crate::voters::Roster;
 use crate::{Host, Raft, State, Types};
-
-/// The pause between two heartbeats of a leader.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long the reply to a heartbeat may take. It must be below the election timeout.
 const HEARTBEAT_TIMEOUT_MS: u64 = 700;
@@ -220,9 +217,9 @@ impl Running {
     }
 }
 
-/// Runs until the member stops. Only a leader sends anything.
+/// Runs until the member stops. Only a leader sends anything, in the same wake-up as its reports.
 async fn send_heartbeats(raft: Raft) {
     while raft.trigger().heartbeat().await.is_ok() {
-        sleep_until(next_tick(HEARTBEAT_INTERVAL)).await;
+        sleep_until(next_tick(TICK)).await;
     }
 }

@@ -4,6 +4,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::sync::Arc;
 
+use broker_consensus::{TICK, next_tick};
 use cluster_link::membership::{Event, Membership, Outputs, Profile, ProfileTooLong, Settings};
 use shard_runtime::ClusterCommand;
 use tokio::net::UdpSocket;
@@ -20,6 +21,9 @@ const FIRST_RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval of anti-entropy checks on the interest of other nodes.
 const ANTI_ENTROPY_INTERVAL: Duration = Duration::from_secs(30);
 
+/// A timer that fires less late than this counts as punctual, so that the timers that it sets are due at ticks too.
+const TIMER_SLACK: Duration = Duration::from_millis(50);
+
 /// The size of the receive buffer. Nodes send smaller datagrams.
 const DATAGRAM_BYTES: usize = 2048;
 
@@ -31,6 +35,7 @@ pub(super) struct Gossip {
     membership: Membership,
     socket: UdpSocket,
     nodes: Arc<Nodes>,
+    /// A tick, and the zero of the protocol's clock.
     start: TokioInstant,
     profile: Profile,
     out: Outputs,
@@ -60,7 +65,7 @@ impl Gossip {
             membership: Membership::new(settings, Instant::ZERO)?,
             socket,
             nodes,
-            start: TokioInstant::now(),
+            start: next_tick(TICK) - TICK,
             out: Outputs::default(),
         })
     }
@@ -85,10 +90,8 @@ impl Gossip {
         let mut level = self.nodes.own.level.subscribe();
         loop {
             let due = self.membership.next_timeout();
-            let due = due.map(|due| self.start + due.since(Instant::ZERO));
-            let timer = tokio::time::sleep_until(
-                due.unwrap_or_else(|| TokioInstant::now() + ANTI_ENTROPY_INTERVAL),
-            );
+            let due = tick_from(due.unwrap_or_else(|| self.now() + ANTI_ENTROPY_INTERVAL));
+            let timer = tokio::time::sleep_until(self.start + due.since(Instant::ZERO));
             tokio::select! {
                 // After a stall, read the queued datagrams before timeouts make other nodes suspect.
                 biased;
@@ -102,6 +105,7 @@ impl Gossip {
                 }
                 () = timer => {
                     let now = self.now();
+                    let now = if now.since(due) < TIMER_SLACK { due } else { now };
                     self.membership.handle_timeout(now, &mut self.out);
                 }
                 Some(seeds) = addresses.recv() => self.membership.set_seeds(seeds),
@@ -183,5 +187,29 @@ impl Gossip {
 
     fn now(&self) -> Instant {
         Instant::ZERO + self.start.elapsed()
+    }
+}
+
+/// The first tick that is not before `due`. The protocol's periods are multiples of a tick, so only the first of a series moves.
+fn tick_from(due: Instant) -> Instant {
+    let nanos = due.since(Instant::ZERO).as_nanos();
+    Instant::ZERO + Duration::from_nanos_u128(nanos.next_multiple_of(TICK.as_nanos()))
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_link::membership::limits::{
+        GOSSIP_INTERVAL, PROBE_INTERVAL, PROBE_TIMEOUT, SUSPICION,
+    };
+
+    use super::*;
+
+    #[test]
+    fn sharing_the_tick_lengthens_no_timeout_of_failure_detection() {
+        let tick = tick_from(Instant::ZERO + Duration::from_millis(1));
+        assert_eq!(tick, Instant::ZERO + TICK);
+        for period in [GOSSIP_INTERVAL, PROBE_INTERVAL, PROBE_TIMEOUT, SUSPICION] {
+            assert_eq!(tick_from(tick + period), tick + period);
+        }
     }
 }

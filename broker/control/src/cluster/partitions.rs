@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
 use axum::Router;
-use broker_consensus::{Consensus, Report, next_tick};
+use broker_consensus::{Consensus, Report, TICK, next_tick};
 use shard_replication::{Command, Heartbeat};
 use shard_runtime::StoreHandle;
 use tokio::time::timeout_at;
@@ -22,9 +22,6 @@ use super::rpc::Rpc;
 use super::{ClusterError, ClusterStart, readiness};
 use crate::access::JoinGate;
 use crate::shards::DispatcherHandle;
-
-/// The pause between two reports to the controller.
-const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// This node's part in session replication.
 pub(super) struct Partitions {
@@ -85,7 +82,7 @@ impl Partitions {
         tokio::spawn(self.report(Arc::clone(nodes), consensus.clone(), gate));
     }
 
-    /// Periodically sends this node's heartbeat and proposals to the controller.
+    /// Sends this node's heartbeat and proposals to the controller at every tick.
     async fn report(self, nodes: Arc<Nodes>, consensus: Consensus, gate: JoinGate) {
         let (own, mut is_first_map) = (nodes.own.node, true);
         loop {
@@ -136,7 +133,7 @@ impl Partitions {
             {
                 consensus.report(report);
             }
-            _ = timeout_at(next_tick(HEARTBEAT_INTERVAL), nodes.report_now.notified()).await;
+            _ = timeout_at(next_tick(TICK), nodes.report_now.notified()).await;
         }
     }
 }

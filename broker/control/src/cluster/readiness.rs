@@ -5,16 +5,16 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_consensus::{Consensus, next_tick};
+use broker_consensus::{Consensus, TICK, next_tick};
 use cluster_link::{FeatureLevel, NodeId};
 use shard_replication::{Exclusion, PartitionMap};
 use shard_runtime::ClusterCommand;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
 use super::nodes::Nodes;
 
-/// The pause between two checks.
+/// The pause between two checks while the node is not ready.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// What a failover may take beyond the failover timeout, with an election, before the node is no longer ready.
@@ -108,7 +108,8 @@ pub(super) async fn run(nodes: Arc<Nodes>, consensus: Consensus, failover_timeou
             Some(Unready::Starting)
         };
         publish(&nodes, unready);
-        sleep_until(next_tick(INTERVAL)).await;
+        let period = if unready.is_none() { TICK } else { INTERVAL };
+        _ = timeout_at(next_tick(period), consensus.until_excluded()).await;
     }
 }
 

@@ -92,6 +92,7 @@ impl Host for NodeHost {
         let peers = members.map(|member| Peer {
             node: member.id.to_string(),
             is_up: member.state == MemberState::Up,
+            is_draining: !member.takes_clients,
         });
         (!view.has_left).then(|| peers.collect())
     }

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use broker_consensus::next_tick;
 use tokio::net::lookup_host;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant as TokioInstant;
@@ -147,7 +148,7 @@ impl SeedResolver {
     async fn until_due(&mut self) -> bool {
         let due = TokioInstant::now() + RESOLVE_INTERVAL;
         loop {
-            let next_poll = due.min(TokioInstant::now() + FILE_POLL_INTERVAL);
+            let next_poll = due.min(next_tick(FILE_POLL_INTERVAL));
             tokio::select! {
                 changed = self.sources.changed() => return changed.is_ok(),
                 () = tokio::time::sleep_until(next_poll) => {}

@@ -12,11 +12,12 @@ use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::DefaultBodyLimit;
 use axum::routing::post;
+use broker_consensus::{TICK, next_tick};
 use cluster_link::NodeId;
 use futures_util::future::join_all;
 use hyper::{Request, StatusCode};
 use shard_tls::TicketKeyring;
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep_until, timeout};
 
 use super::rpc::Rpc;
 use super::view::MemberState;
@@ -24,7 +25,7 @@ use super::view::MemberState;
 const ROUTE: &str = "/node/ticket-keys";
 
 /// How often the keyring and the members are checked for changes.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = TICK.saturating_mul(2);
 
 /// How long a hung node can delay the next round.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,7 +58,7 @@ async fn run(rpc: Arc<Rpc>, keys: TicketKeyring) {
         let exchanges = pending.map(|node| timeout(EXCHANGE_TIMEOUT, exchange(&rpc, &keys, node)));
         let results = join_all(exchanges).await;
         answered.extend(results.into_iter().flatten().flatten());
-        sleep(POLL_INTERVAL).await;
+        sleep_until(next_tick(POLL_INTERVAL)).await;
     }
 }
 

@@ -4,8 +4,9 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use broker_consensus::next_tick;
 use shard_engine::{StreamDefinition, StreamStats, dead_letter_owner};
-use tokio::time::sleep;
+use tokio::time::sleep_until;
 
 use crate::admin::Shared;
 use crate::sync::read_locked;
@@ -20,7 +21,7 @@ pub(crate) fn start(shared: &Arc<Shared>) {
 async fn run(shared: Arc<Shared>) {
     let mut former = BTreeSet::<String>::new();
     loop {
-        sleep(INTERVAL).await;
+        sleep_until(next_tick(INTERVAL)).await;
         let all = Arc::clone(&read_locked(&shared.streams));
         let mut watched: Vec<_> = all
             .iter()

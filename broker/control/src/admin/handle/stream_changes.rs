@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_config::{key_expression, stream_key};
+use broker_consensus::next_tick;
 use futures_util::future::join_all;
 use jiff::Timestamp;
 use shard_engine::{
@@ -12,7 +13,7 @@ use shard_engine::{
     StreamQuery, StreamReply, dead_letter_owner,
 };
 use store_model::UnixMillis;
-use tokio::time::sleep;
+use tokio::time::sleep_until;
 
 use super::BrokerHandle;
 use crate::clock::wall_time;
@@ -66,7 +67,7 @@ impl BrokerHandle {
                 }
                 former = present;
             }
-            sleep(ALARM_INTERVAL).await;
+            sleep_until(next_tick(ALARM_INTERVAL)).await;
         }
     }
 

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
-use broker_consensus::next_tick;
+use broker_consensus::{TICK, next_tick};
 use cluster_link::NodeId;
 use futures_util::future::join_all;
 use shard_replication::{FlapDetector, Incarnation, Mesh};
@@ -20,9 +20,6 @@ use wire_message::ShardId;
 use super::{Node, Nodes, Table};
 use crate::cluster::dial::{HANDSHAKE_TIMEOUT, NodeAddress};
 use crate::cluster::handshake::{self, PeerConnection, Purpose};
-
-/// The pause between two checks for closed channels.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The channels with one node.
 #[derive(Debug)]
@@ -171,7 +168,8 @@ async fn dial(nodes: Arc<Nodes>, node: NodeId, mut node_address: NodeAddress) {
             continue;
         }
         node_address.reset_backoff();
-        let deadline = next_tick(POLL_INTERVAL);
+        // Each tick checks for closed channels.
+        let deadline = next_tick(TICK);
         let upgrade = timeout_at(deadline, node_address.until_tls_upgrade(false)).await;
         if upgrade.is_ok()
             && let Some(channels) = nodes.table().channels(node)
