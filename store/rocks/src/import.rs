@@ -3,11 +3,13 @@
 mod discards;
 mod merge;
 mod read;
+mod replaced;
 pub(crate) mod streams;
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use rocksdb::FlushOptions;
 use store_archive::{ArchiveError, Attachment, Header, Item};
 use store_model::{Family, Finding, MetaKey, Number, Sink, Source};
 use thiserror::Error;
@@ -300,7 +302,7 @@ fn fill(
     }
     archive.finish()?;
     staging.finish().map_err(unpacking)?;
-    let mut imported = merge.finish(&mut group);
+    let mut imported = merge.finish(&database, &mut group)?;
     database.write_synced(&group)?;
     imported.streams_left_out = streams::merge_streams(&database)?;
     let check = database.check().check;
@@ -308,6 +310,11 @@ fn fill(
         let (count, first) = (check.wrong, Box::new(first.clone()));
         return Err(ImportError::Unsound { count, first });
     }
+    // This spares the next start a replay of the log. If it fails, the synced log still has every record.
+    let families = Family::ALL.map(|family| database.family(family));
+    _ = database
+        .rocks()
+        .flush_cfs_opt(&families, &FlushOptions::default());
     Ok(imported)
 }
 

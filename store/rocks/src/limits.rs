@@ -17,6 +17,9 @@ pub const PART_WRITES_MIN: usize = 128;
 /// Bytes of a group of an import. Full: it is written.
 pub const IMPORT_GROUP_BYTES: usize = 1 << 20;
 
+/// Adjacent keys that an import deletes one by one. At this count, it deletes their range: many small ranges would slow down reads.
+pub const IMPORT_RANGE_KEYS_MIN: usize = 1024;
+
 /// Bytes of a frame that the verification of an archive decodes, which is more than any key. Full: the rest of the
 /// frame is only checksummed.
 pub const VERIFY_BUFFER_BYTES: usize = 1 << 20;

@@ -10,9 +10,10 @@ use store_model::{
 };
 
 use super::discards::ReplacedQueues;
+use super::replaced::ReplacedSessions;
 use super::{Existing, ImportError, Imported};
 use crate::view::View;
-use crate::{Group, ReadError};
+use crate::{Database, Group, ReadError};
 
 /// An encoded record: family, key and value.
 type Raw<'a> = (Family, &'a [u8], &'a [u8]);
@@ -30,6 +31,7 @@ pub(super) struct Merge<'a> {
     /// Dedup records of the current message, until it is known whether they are complete.
     receipts: Vec<StoredReceipt>,
     replaced_queues: ReplacedQueues,
+    replaced_sessions: ReplacedSessions,
     imported: Imported,
     key: Vec<u8>,
     value: Vec<u8>,
@@ -55,6 +57,7 @@ impl<'a> Merge<'a> {
             has_other_seed,
             receipts: Vec::new(),
             replaced_queues: ReplacedQueues::default(),
+            replaced_sessions: ReplacedSessions::new(Number(added)),
             imported,
             key: Vec::new(),
             value: Vec::new(),
@@ -83,11 +86,7 @@ impl<'a> Merge<'a> {
         if let Stored::Session(archived, session) = stored
             && !session.is_arriving
         {
-            if let Some(existing) = self.clients.get(session.client) {
-                self.replaced_queues
-                    .replace(&self.view, *existing, *archived)?;
-            }
-            self.replace_session(session.client, group)?;
+            self.replace_session(session.client, *archived, group)?;
         }
         if let Stored::Entry(key, _) = stored
             && !self.has_other_seed
@@ -102,10 +101,15 @@ impl<'a> Merge<'a> {
     }
 
     /// Ends the import.
-    pub(super) fn finish(mut self, group: &mut Group<'_>) -> Imported {
+    pub(super) fn finish(
+        mut self,
+        database: &Database,
+        group: &mut Group<'_>,
+    ) -> Result<Imported, ImportError> {
         self.flush_receipts(group);
+        self.replaced_sessions.finish(&self.view, database)?;
         self.imported.discarded = self.replaced_queues.discarded;
-        self.imported
+        Ok(self.imported)
     }
 
     /// Writes a renumbered record and updates reference counts.
@@ -138,7 +142,12 @@ impl<'a> Merge<'a> {
     }
 
     /// Ends the existing session of `client`, if the conflict policy allows it.
-    fn replace_session(&mut self, client: &str, group: &mut Group<'_>) -> Result<(), ImportError> {
+    fn replace_session(
+        &mut self,
+        client: &str,
+        archived: Number,
+        group: &mut Group<'_>,
+    ) -> Result<(), ImportError> {
         let Some(session) = self.clients.remove(client) else {
             return Ok(());
         };
@@ -146,16 +155,16 @@ impl<'a> Merge<'a> {
             let client = client.into();
             return Err(ImportError::Client { client });
         }
+        if self.replaced_sessions.has_dependents(&self.view, session)? {
+            self.replaced_queues
+                .replace(&self.view, session, archived)?;
+        }
         if stream_name(client).is_some() {
             // The two are merged when all records have been read.
             return Ok(());
         }
         self.imported.replaced += 1;
-        let operation = store_model::Operation::DropSession { session };
-        // The write is blind, so a temporary writer without the real next number suffices.
-        let mut writer = store_model::Writer::new(store_model::WallClock::default(), session, 0);
-        writer.apply(&operation, group);
-        Ok(())
+        Ok(self.replaced_sessions.add(&self.view, session, group)?)
     }
 
     fn replace_retained(&mut self, topic: &str) -> Result<(), ImportError> {

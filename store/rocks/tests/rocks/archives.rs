@@ -8,6 +8,7 @@ use store_model::{
     Due, Family, Flight, FlightStage, Home, MetaKey, Number, Operation, Origin, Receipt, Stored,
     UnixMillis,
 };
+use store_rocks::limits::IMPORT_RANGE_KEYS_MIN;
 use store_rocks::{Database, Existing, ImportError, Imported, OpenError, Settings, check, import};
 use wire_message::{Seed, ShardId};
 use wire_mqtt::PacketId;
@@ -229,6 +230,46 @@ fn conflicts_fail_unless_replacement_is_requested() {
     until("the old session goes", || {
         numbers(ask(&mut ports[0], queue(1))).0.is_empty()
     });
+}
+
+#[test]
+fn replaced_sessions_without_messages_leave_nothing_to_collect() {
+    // Two runs that are deleted as ranges, and one that is deleted key by key.
+    let (range, kept) = (
+        IMPORT_RANGE_KEYS_MIN as u64,
+        IMPORT_RANGE_KEYS_MIN as u64 + 1,
+    );
+    let (queued, last) = (kept + 3, kept + 3 + 2 * range);
+    let put = |operations| {
+        let folder = crate::file_locks::tempdir().expect("the disk is writable");
+        let (store, mut ports) = start(folder.path(), 1, Settings::default());
+        write(&mut ports[0], 1, operations);
+        drop((store, ports));
+        folder
+    };
+    let source = put((1..=last)
+        .filter(|it| *it != kept)
+        .map(put_session)
+        .collect());
+    let message = enqueue(last + 1, &[queued], 0);
+    let target = put((1..=last).map(put_session).chain([message]).collect());
+    let imported = import_to(target.path(), &archive(source.path()), Existing::Replace);
+    let imported = imported.expect("the data is intact");
+    assert_eq!((imported.replaced, imported.discarded), (last - 1, 1));
+    let image = stored(target.path());
+    let owners = |family| -> Vec<u64> {
+        let keys = image.prefixed(family, &[]).map(|(key, _)| key);
+        keys.map(|key| u64::from_be_bytes(*key.first_chunk().expect("it has a number")))
+            .collect()
+    };
+    let new = (1..=last)
+        .filter(|it| *it != kept)
+        .map(|it| it + imported.added);
+    assert_eq!(
+        owners(Family::Sessions),
+        Vec::from_iter([kept].into_iter().chain(new))
+    );
+    assert_eq!(owners(Family::Dropped), [queued]);
 }
 
 #[test]
