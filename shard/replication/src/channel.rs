@@ -186,6 +186,24 @@ impl Channels {
         (channel.deferred_credit, self.has_deferred) = (Some(total), true);
     }
 
+    /// Queues a frame that may wait for another one, or for [`Self::ping`].
+    pub(crate) fn send_later(
+        &mut self,
+        to: Endpoint,
+        service: Service,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let Some(channel) = self.open.get_mut(&to) else {
+            return;
+        };
+        if channel.is_due() || channel.unsent() >= DEFERRED_CREDIT_MAX as usize {
+            return self.send(to, service, write);
+        }
+        let start = channel.begin(service, &[]);
+        channel.write(start, write);
+        channel.deferred_credit.get_or_insert(0);
+    }
+
     /// Hands all deferred frames to the driver.
     pub fn send_deferred(&mut self) {
         if core::mem::take(&mut self.has_deferred) {
@@ -253,7 +271,7 @@ impl Channels {
             .received_bodies)
     }
 
-    /// Queues a heartbeat on each idle channel.
+    /// Queues a heartbeat on each idle channel. Deferred frames serve as one.
     pub fn ping(&mut self) {
         self.queue_on_all(|channel| {
             if channel.unsent() == 0 {
@@ -464,6 +482,26 @@ mod tests {
             trigger(&mut channels);
             channels.send_credit(PEER, Service::Proxy, 4, |_| {});
             channels.send_deferred();
+            assert_eq!(channels.unflushed(), [PEER]);
+            let mut bytes = Vec::new();
+            channels.take_output(PEER, usize::MAX, &mut bytes);
+            assert_eq!(bytes[HEADER_BYTES], 7);
+        }
+    }
+
+    #[test]
+    fn a_frame_that_is_sent_later_waits_for_another_a_heartbeat_or_the_limit() {
+        let triggers: [fn(&mut Channels); 3] = [
+            |it| it.send(PEER, Service::Log, |_| {}),
+            Channels::ping,
+            |it| (0..1000).for_each(|_| it.send_later(PEER, Service::Log, |_| {})),
+        ];
+        let mut channels = opened();
+        for trigger in triggers {
+            channels.send_later(PEER, Service::Log, |out| out.push(7));
+            channels.send_deferred();
+            assert_eq!(channels.unflushed(), []);
+            trigger(&mut channels);
             assert_eq!(channels.unflushed(), [PEER]);
             let mut bytes = Vec::new();
             channels.take_output(PEER, usize::MAX, &mut bytes);

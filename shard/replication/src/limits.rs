@@ -23,10 +23,13 @@ pub(crate) const IN_SYNC_MIN: usize = 2;
 /// How often a leader with unfinished work probes silent followers and repeats its proposal.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// How long a leader waits for a follower to confirm a commit index, before it probes. Each way can take a heartbeat's interval.
+pub(crate) const COMMIT_NOTICE_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Unsent bytes of a channel. Full: log entries and claim reports wait. Proxied connections have their own windows.
 pub(crate) const CHANNEL_BYTES_MAX: usize = 4 << 20;
 
-/// The credit, in bytes, that the deferred frames of a channel hold back. At the limit, they are sent. It is a quarter of
+/// The bytes that the deferred frames of a channel hold back, as credit or as their own. At the limit, they are sent. It is a quarter of
 /// the lowest high watermark of a connection.
 pub(crate) const DEFERRED_CREDIT_MAX: u32 = 4 << 10;
 

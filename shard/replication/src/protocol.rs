@@ -31,7 +31,7 @@ pub struct AppendHeader {
 /// A message between two replicas of a partition. It may be lost, repeated or reordered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Entries from the leader. Without any, it is a probe for the follower's position.
+    /// Entries from the leader. Without any, it brings the commit index, and asks for the follower's position.
     Append(AppendHeader, Vec<Entry>),
     /// The follower's position.
     Ack {
@@ -102,6 +102,8 @@ pub enum Output {
     Replicate(Member, AppendHeader, Range<LogIndex>),
     /// Send a message.
     Send(Member, Message),
+    /// Send a message that nothing waits for, with the next one to that node or with a heartbeat.
+    SendLater(Member, Message),
     /// Apply the committed entries with these indexes, atomically with the applied index.
     Apply(Range<LogIndex>),
     /// Propose a command to the consensus group. The replica repeats it until a map has the outcome.

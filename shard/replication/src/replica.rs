@@ -139,6 +139,11 @@ impl Replica {
         }
     }
 
+    /// Whether a write or a change of the map can depend on [`Self::next_timeout`]. Otherwise the timeout may come late.
+    pub(crate) fn has_urgent_timeout(&self) -> bool {
+        matches!(&self.role, Role::Leader(it) if it.next_timeout().is_some() && !it.is_settled(&self.log))
+    }
+
     /// The commit index, if this replica leads and should be able to advance it.
     pub(crate) fn pending_commit(&self) -> Option<LogIndex> {
         let is_due = self.log.committed() < self.log.last()

@@ -42,7 +42,7 @@ use self::stalls::StallMeter;
 use self::suspension::SuspendedTerm;
 use self::tail::{Tail, send_message};
 use crate::bodies::{Bodies, ReceivedBodies};
-use crate::channel::{Channels, Endpoint, MalformedFrame};
+use crate::channel::{Channels, Endpoint, MalformedFrame, Service};
 use crate::codec;
 use crate::limits::{CACHED_BODY_LIFETIME, PARTITIONS_MAX};
 use crate::map::{Command, Member, PartitionId, PartitionMap, Version};
@@ -420,6 +420,12 @@ impl ReplicatedStore {
                     self.sending.insert(id);
                 }
                 Output::Send(to, message) => send_message(to, id, &message, channels),
+                Output::SendLater(to, message) => {
+                    if let Some(to) = channels.route(to, id) {
+                        channels
+                            .send_later(to, Service::Log, |out| codec::encode(id, &message, out));
+                    }
+                }
                 Output::Apply(indexes) => {
                     debug_assert_eq!(
                         indexes.start,

@@ -89,6 +89,51 @@ fn a_lagging_follower_holds_commits_until_the_map_has_removed_it() {
     assert!(feed(&mut leader, Input::Map(&map)).contains(&Output::Apply(LogIndex(1)..LogIndex(2))));
 }
 
+#[test]
+fn the_commit_index_travels_later_and_holds_up_no_entry() {
+    let timeout = |leader: &mut Replica, seconds| {
+        let mut out = Vec::new();
+        leader.handle_timeout(Instant::from_secs(seconds), &mut out);
+        out
+    };
+    let mut leader = elected(2);
+    feed(&mut leader, ack(member(2), 1, 1));
+    let [Output::SendLater(_, notice)] = &timeout(&mut leader, 1)[..] else {
+        panic!("the follower lacks only the commit index");
+    };
+    assert_eq!(timeout(&mut leader, 2), []);
+    let mut out = Vec::new();
+    let now = Instant::from_secs(2);
+    leader.append(Bytes::new(), now, &mut out).unwrap();
+    assert!(matches!(&out[1], Output::Replicate(.., indexes) if !indexes.is_empty()));
+
+    let mut follower = follower(&new_map(1, 2));
+    feed(&mut follower, log_from_leader(1, &[1]));
+    feed(&mut follower, Input::Synced(WriteId(0)));
+    let mut answer = || feed(&mut follower, Input::Message(member(1), notice.clone()));
+    assert!(matches!(
+        answer()[..],
+        [Output::Apply(_), Output::SendLater(..)]
+    ));
+    assert!(
+        matches!(answer()[..], [Output::Send(..)]),
+        "a repetition is a probe"
+    );
+}
+
+#[test]
+fn a_follower_that_does_not_confirm_the_commit_index_is_probed() {
+    let (mut leader, mut out) = (elected(2), Vec::new());
+    feed(&mut leader, ack(member(2), 1, 1));
+    for seconds in [1, 3] {
+        leader.handle_timeout(Instant::from_secs(seconds), &mut out);
+    }
+    assert!(matches!(
+        out[..],
+        [Output::SendLater(..), Output::Replicate(..)]
+    ));
+}
+
 /// Node 2, with an empty log.
 fn follower(map: &PartitionMap) -> Replica {
     let mut replica = Replica::new(member(2), PartitionId(0), TIMEOUT, Log::default());

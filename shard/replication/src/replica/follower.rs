@@ -64,14 +64,20 @@ impl Follower {
         if has_new_entries && after < self.matched.max(log.committed()) {
             return;
         }
+        // The leader knows this position already, or asks again.
+        let is_notice = entries.is_empty()
+            && (previous, previous) == (self.matched, log.synced())
+            && header.committed.min(previous) > log.committed();
         self.matched = self.matched.max(previous + entries.len() as u64);
         entries.drain(..known);
         if has_new_entries {
             log.write(after, entries, out);
         }
         log.commit(header.committed.min(self.matched), out);
-        // New entries are acknowledged when they are synced.
-        if !has_new_entries {
+        if is_notice {
+            out.push(Output::SendLater(member, self.position(log)));
+        } else if !has_new_entries {
+            // New entries are acknowledged when they are synced.
             self.acknowledge(log, out);
         }
     }
@@ -111,12 +117,15 @@ impl Follower {
     }
 
     pub(super) fn acknowledge(&self, log: &Log, out: &mut Vec<Output>) {
-        let ack = Message::Ack {
+        out.push(Output::Send(self.leader.member, self.position(log)));
+    }
+
+    fn position(&self, log: &Log) -> Message {
+        Message::Ack {
             epoch: self.leader.epoch,
             matched: self.matched,
             synced: self.matched.min(log.synced()),
             committed: log.committed(),
-        };
-        out.push(Output::Send(self.leader.member, ack));
+        }
     }
 }

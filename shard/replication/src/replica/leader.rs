@@ -63,6 +63,12 @@ impl Leadership {
         self.retry_at
     }
 
+    /// Whether nothing is left to do but to tell the followers of a commit.
+    pub(super) fn is_settled(&self, log: &Log) -> bool {
+        let has_all = |it: &Progress| it.synced() == log.last();
+        self.proposal.is_none() && !self.is_behind && self.followers.values().all(has_all)
+    }
+
     pub(super) fn follower(&self, member: Member) -> Option<FollowerStatus> {
         let follower = self.followers.get(&member.node)?;
         (follower.member == member).then_some(FollowerStatus {
@@ -154,15 +160,17 @@ impl Leadership {
         self.commit(log, out);
         for follower in self.followers.values_mut() {
             follower.track_lag(log, now);
-            if is_retry {
-                follower.retry(log);
+            let header = |previous| AppendHeader {
+                epoch: self.epoch,
+                previous: log.id(previous),
+                committed: log.committed(),
+            };
+            if is_retry && follower.retry(log, now) {
+                let notice = Message::Append(header(log.last()), Vec::new());
+                out.push(Output::SendLater(follower.member, notice));
             }
             while let Some(indexes) = follower.next_batch(log) {
-                let header = AppendHeader {
-                    epoch: self.epoch,
-                    previous: log.id(indexes.start.previous()),
-                    committed: log.committed(),
-                };
+                let header = header(indexes.start.previous());
                 out.push(Output::Replicate(follower.member, header, indexes));
             }
         }

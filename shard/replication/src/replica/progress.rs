@@ -6,7 +6,7 @@ use core::time::Duration;
 
 use wire_message::Instant;
 
-use crate::limits::{BATCH_ENTRIES_MAX, IN_FLIGHT_ENTRIES_MAX};
+use crate::limits::{BATCH_ENTRIES_MAX, COMMIT_NOTICE_TIMEOUT, IN_FLIGHT_ENTRIES_MAX};
 use crate::log::Log;
 use crate::log_index::LogIndex;
 use crate::map::Member;
@@ -21,6 +21,8 @@ pub(super) struct Progress {
     sent: LogIndex,
     synced: LogIndex,
     committed: LogIndex,
+    /// The last commit index that was sent without entries, and when.
+    notice: (LogIndex, Instant),
     /// Whether `synced` has grown since the last retry.
     has_advanced: bool,
     /// An index that the follower has yet to sync, and when it was the leader's last.
@@ -44,6 +46,7 @@ impl Progress {
             sent: log.last(),
             synced: LogIndex::ORIGIN,
             committed: LogIndex::ORIGIN,
+            notice: (LogIndex::ORIGIN, Instant::ZERO),
             has_advanced: false,
             awaited: None,
         }
@@ -90,11 +93,26 @@ impl Progress {
         }
     }
 
-    /// Schedules a probe if the follower is behind and has made no progress since the last call.
-    pub(super) fn retry(&mut self, log: &Log) {
-        if !mem::take(&mut self.has_advanced) && !self.is_current(log) {
+    /// Schedules a probe if the follower is behind and has made no progress since the last call. Returns true instead if it
+    /// lacks only the commit index, which is to be sent without a probe, because that would hold up new entries.
+    pub(super) fn retry(&mut self, log: &Log, now: Instant) -> bool {
+        let has_advanced = mem::take(&mut self.has_advanced);
+        if self.is_current(log) {
+            return false;
+        }
+        if self.synced == log.last() && matches!(self.state, State::Streaming) {
+            if self.notice.0 < log.committed() {
+                self.notice = (log.committed(), now);
+                return true;
+            }
+            if now.since(self.notice.1) < COMMIT_NOTICE_TIMEOUT {
+                return false;
+            }
+        }
+        if !has_advanced {
             self.state = State::ProbeDue;
         }
+        false
     }
 
     /// The indexes to send next; an empty range for a probe.

@@ -11,6 +11,8 @@ use crate::map::PartitionId;
 pub(super) struct ActivePartitions {
     /// Each at most once.
     ids: Vec<PartitionId>,
+    /// Whether one of them has work that must not wait for a late timeout.
+    is_urgent: bool,
     /// The sum of [`Activity::log_bytes`] over all partitions.
     log_bytes: u64,
 }
@@ -26,6 +28,7 @@ pub(super) struct Activity {
 impl ActivePartitions {
     /// Has the next timeout visit a partition. Call it after any change of its slot.
     pub(super) fn insert(&mut self, id: PartitionId, slot: &mut Slot) {
+        self.is_urgent = true;
         if !core::mem::replace(&mut slot.activity.is_listed, true) {
             self.ids.push(id);
         }
@@ -37,10 +40,8 @@ impl ActivePartitions {
 }
 
 impl Slot {
-    fn has_unfinished_work(&self) -> bool {
-        self.replica.next_timeout().is_some()
-            || self.stalled_at().is_some()
-            || self.tail.is_trim_due()
+    fn has_urgent_work(&self) -> bool {
+        self.replica.has_urgent_timeout() || self.stalled_at().is_some() || self.tail.is_trim_due()
     }
 }
 
@@ -51,14 +52,15 @@ impl ReplicatedStore {
         self.active.log_bytes
     }
 
-    /// Whether [`Self::handle_timeout`] has a partition to visit.
+    /// Whether [`Self::handle_timeout`] has a partition to visit soon.
     #[must_use]
     pub fn has_active_partitions(&self) -> bool {
-        !self.active.ids.is_empty() || self.disk.has_due_entries()
+        self.active.is_urgent || self.disk.has_due_entries()
     }
 
     /// Runs the timers of the active partitions, and trims or deletes their logs.
     pub(super) fn visit_active(&mut self, now: Instant, channels: &mut Channels) {
+        let mut is_urgent = false;
         for index in (0..self.active.ids.len()).rev() {
             let id = self.active.ids[index];
             self.clear_dropped(id);
@@ -72,10 +74,13 @@ impl ReplicatedStore {
             self.active.log_bytes -= slot.activity.log_bytes;
             slot.activity.log_bytes = slot.tail.applied_bytes();
             self.active.log_bytes += slot.activity.log_bytes;
-            if !slot.has_unfinished_work() {
+            if slot.has_urgent_work() {
+                is_urgent = true;
+            } else if slot.replica.next_timeout().is_none() {
                 slot.activity.is_listed = false;
                 self.active.ids.swap_remove(index);
             }
         }
+        self.active.is_urgent = is_urgent;
     }
 }

@@ -124,7 +124,9 @@ impl Node {
                         let entries = disk.current.read(&indexes).to_vec();
                         events.push(send(to, Message::Append(header, entries)));
                     }
-                    Output::Send(to, message) => events.push(send(to, message)),
+                    Output::Send(to, message) | Output::SendLater(to, message) => {
+                        events.push(send(to, message));
+                    }
                     Output::Propose(command) => events.push(Event::Command(command)),
                     Output::Apply(indexes) => {
                         let indexes = indexes.start.0..indexes.end.0;
