@@ -101,6 +101,9 @@ pub trait Host: Send + Sync {
     /// The buffer of `action`.
     fn buffer(&self, action: &str) -> Arc<dyn Buffer>;
 
+    /// Runs for as long as the threads of the bridges do. New entries that it receives need no other thread to reach their action.
+    async fn receive_entries(&self) {}
+
     /// Runs the rules that select from `source`, and returns when their outputs are durable.
     async fn ingest(&self, source: &str, messages: Vec<SourceMessage>) -> Result<(), String>;
 

@@ -192,6 +192,8 @@ impl Bridges {
         let runtime = start_runtime()
             .map_err(|error| format!("cannot start the threads for bridges: {error}"))?;
         runtime.spawn(monitor::run(Arc::clone(&self.running)));
+        let host = Arc::clone(&self.host);
+        runtime.spawn(async move { host.receive_entries().await });
         Ok(slot.insert(runtime).handle().clone())
     }
 }

@@ -65,6 +65,7 @@ pub use monitoring::{
 };
 pub use monitoring::{LastSeen, Presence};
 pub use monitoring::{WebhookStatus, WebhookTargets};
+pub use notified::Notified;
 pub use process::{MemoryAllowance, MemoryShortage, ProcessMetrics, is_memory_critical};
 pub use rng::random_bytes;
 pub use shard_tls::CertificateSummary;

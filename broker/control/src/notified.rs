@@ -1,4 +1,4 @@
-//! Waiting asynchronously on the eventfd through which shards wake the control thread.
+//! Waiting asynchronously on the eventfd through which shards wake other threads.
 
 use std::io;
 use std::os::fd::{AsFd as _, AsRawFd, RawFd};
@@ -8,7 +8,8 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 /// Adapts the eventfd for [`AsyncFd`].
-pub(crate) struct Notified(Notifier);
+#[derive(Debug)]
+pub struct Notified(Notifier);
 
 impl AsRawFd for Notified {
     fn as_raw_fd(&self) -> RawFd {
@@ -20,11 +21,15 @@ impl Notified {
     /// Registers the eventfd with the current tokio runtime.
     ///
     /// Only for readability: interest in writability would cause a spurious wake-up after every reset.
+    ///
+    /// # Errors
+    ///
+    /// If the kernel refuses the registration.
     #[expect(
         deprecated,
         reason = "sound here: the notifier owns its descriptor and never changes it"
     )]
-    pub(crate) fn watch(notifier: Notifier) -> io::Result<AsyncFd<Self>> {
+    pub fn watch(notifier: Notifier) -> io::Result<AsyncFd<Self>> {
         AsyncFd::with_interest(Self(notifier), Interest::READABLE)
     }
 

@@ -1,5 +1,6 @@
 //! The action buffers of a node: it routes new entries to them, and removes finished ones from the store.
 
+mod arrivals;
 mod entries;
 mod local;
 mod merge;
@@ -9,6 +10,7 @@ mod queue;
 mod tail;
 
 use core::ops::ControlFlow;
+use core::sync::atomic::AtomicU64;
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -17,10 +19,9 @@ use broker_control::BrokerHandle;
 use shard_engine::BufferLevel;
 use shard_runtime::StoreHandle;
 use store_model::{Append, BufferKey, Number, Release};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, SetOnce};
 use wire_message::ShardId;
 
-use self::entries::into_entry;
 use self::quarantine::Quarantine;
 pub(crate) use self::queue::Queue;
 use crate::lock;
@@ -53,6 +54,12 @@ pub(crate) struct Buffers {
 struct Backing {
     /// The store, and the position from which its entries were written by this process. Set before the first read.
     store: OnceLock<(StoreHandle, Number)>,
+    /// Set after `store`.
+    attached: SetOnce<()>,
+    /// The position from which new entries pass through the [`tail`] of their buffer. Set once the store's writer reports them.
+    first_reported: SetOnce<u64>,
+    /// The position of the next entry, in any buffer.
+    next_position: AtomicU64,
     released: Notify,
     quarantine: Quarantine,
     /// The number of shards, if this is a cluster node, whose buffers are stored in partitions.
@@ -67,26 +74,22 @@ impl Buffers {
         }
         // The store must not keep alive what has a handle to it.
         let buffers = Arc::downgrade(self);
-        let first = store.on_append(Box::new(move |entries| {
+        let first = store.on_append(Box::new(move |event| {
             if let Some(buffers) = buffers.upgrade() {
-                buffers.add_each(
-                    entries,
-                    |it| &it.1,
-                    |queue, (number, append)| {
-                        if queue.is_partitioned() {
-                            queue.add(Number(0), 1, BufferLevel::cost(append.output.len()));
-                        } else {
-                            queue.local.push_stored(into_entry(number, append));
-                        }
-                    },
-                );
+                buffers.handle_store(event);
             }
         }));
         _ = self.backing.store.set((store, first));
+        _ = self.backing.attached.set(());
     }
 
     /// Calls `add` for each new entry with its buffer, and then wakes the readers of those buffers once.
-    fn add_each<T>(&self, entries: Vec<T>, append: fn(&T) -> &Append, add: fn(&Queue, T)) {
+    fn add_each<T>(
+        &self,
+        entries: impl IntoIterator<Item = T>,
+        append: fn(&T) -> &Append,
+        add: fn(&Queue, T),
+    ) {
         let mut queues = BTreeMap::new();
         for entry in entries {
             let queue = queues.entry(Arc::clone(&append(&entry).action));

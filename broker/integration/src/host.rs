@@ -35,6 +35,10 @@ impl Host for BridgeHost {
         self.buffers.queue(action)
     }
 
+    async fn receive_entries(&self) {
+        self.buffers.receive_offers().await;
+    }
+
     async fn ingest(&self, source: &str, messages: Vec<SourceMessage>) -> Result<(), String> {
         let (shared, name) = (self.shared()?, Arc::<str>::from(source));
         let stream = Stream::Source(Arc::clone(&name));

@@ -69,6 +69,10 @@ pub const JOURNAL_BYTES_MAX: u64 = 64 << 20;
 /// Operations in a batch that stays open for later turns. At the limit, it is submitted.
 pub const OPEN_BATCH_OPERATIONS_MAX: usize = 1024;
 
+/// How long a replicated batch of an idle shard stays open while an earlier one commits. At the limit, it is submitted too, so
+/// distant replicas delay it no further.
+pub(crate) const BEHIND_COMMIT_MAX: Duration = Duration::from_millis(1);
+
 /// Entries in flight of a batch that waits for their acknowledgements. A batch with more is written.
 pub(crate) const AWAITED_ENTRIES_MAX: usize = 256;
 

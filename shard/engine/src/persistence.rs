@@ -14,6 +14,7 @@ mod deferred;
 mod journal;
 mod loading;
 mod message_range;
+mod offers;
 mod pacer;
 mod promises;
 mod quota;
@@ -30,6 +31,7 @@ use store_model::{Home, Operation, Sequence, WallClock, WatermarkMap};
 use wire_message::{ClientId, ShardId};
 
 use self::deferred::Deferred;
+use self::offers::Offers;
 use self::quota::Account;
 use self::reads::PendingReads;
 use self::recount::Recount;
@@ -57,6 +59,7 @@ pub(crate) use self::waiters::{DurableWaiter, Watermarks};
 pub(crate) struct Persistence {
     shard: ShardId,
     journal: Journal,
+    offers: Offers,
     waiters: DurableWaiters,
     reads: PendingReads,
     quota: Quota,
@@ -91,6 +94,7 @@ impl Persistence {
         Self {
             shard: info.shard,
             journal: Journal::new(info.shard, info.store, info.clock, pacer),
+            offers: Offers::default(),
             waiters: DurableWaiters::new(info.shards),
             reads: PendingReads::new(),
             quota: Quota::new(settings.waiting_bytes_max, shares, pool),
@@ -109,6 +113,10 @@ impl Persistence {
 
     pub(crate) const fn journal_mut(&mut self) -> &mut Journal {
         &mut self.journal
+    }
+
+    pub(crate) const fn offers_mut(&mut self) -> &mut Offers {
+        &mut self.offers
     }
 
     pub(crate) const fn waiters_mut(&mut self) -> &mut DurableWaiters {

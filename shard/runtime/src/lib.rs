@@ -71,8 +71,10 @@ pub use shards::{Shards, ShardsSettings};
 pub use start_error::StartError;
 pub use stop::{EndError, StopSignal};
 pub use store::{
-    GroupLatency, StoreCopyError, StoreHandle, StoreMetrics, StoreSettings, StoreSpace, error_chain,
+    GroupLatency, Offers, StoreCopyError, StoreHandle, StoreMetrics, StoreSettings, StoreSpace,
+    error_chain,
 };
+pub use store_rocks::AppendEvent;
 pub use transport::{CertificateName, SharedTls, TransportSettings, WebSocketTransport};
 pub use turns::{QuicMetrics, TurnTimes, Turns};
 pub use unix_socket::UnixSocketSettings;

@@ -210,3 +210,6 @@ pub(crate) const GATEWAY_TIMERS_PER_TURN_MAX: usize = 1024;
 
 /// Turns between two yields to the executor, which has no other task. A yield costs a twentieth of a short turn.
 pub(crate) const TURNS_PER_YIELD: u64 = 256;
+
+/// New buffer entries on their way from a shard to the bridges. Full: the others follow later, or through the store.
+pub(crate) const OFFERS_MAX: usize = 1024;

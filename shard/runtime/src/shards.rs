@@ -30,7 +30,7 @@ use crate::sleep_flag::SleepFlag;
 use crate::start_error::StartError;
 use crate::stop::{EndError, Shutdown, StopSignal};
 use crate::store::{
-    self, OpenStore, ShardWake, SharedStore, StoreHandle, StorePort, StoreSettings,
+    self, Offers, OpenStore, ShardWake, SharedStore, StoreHandle, StorePort, StoreSettings,
 };
 use crate::transport::TransportSettings;
 
@@ -78,6 +78,7 @@ pub struct Shards {
     io: IoBackend,
     /// Empty if persistence is disabled.
     store: SharedStore,
+    offers: Arc<Offers>,
     cluster: Option<ClusterPorts>,
 }
 
@@ -139,9 +140,9 @@ impl Shards {
         }
         drop(ready);
         let wakers = collect_wakers(&results, count)?;
-        let notifier = Notifier::new().map_err(|errno| ProbeError::Refused(errno.into()))?;
+        let notifier = new_notifier()?;
         let (ends, store) = connect_shards(senders, &wakers, &notifier, store, clock, cluster)?;
-        let (mailboxes, queues, cluster) = ends;
+        let (mailboxes, queues, cluster, offers) = ends;
         let internet = |opened: &Opened| opened.address.internet();
         let addresses = opened.iter().filter_map(internet).collect();
         let limits = settings.engine.listeners.iter().cloned();
@@ -157,6 +158,7 @@ impl Shards {
             open_files,
             io: driver.backend,
             store: Arc::new(RwLock::new(store)),
+            offers: Arc::new(offers),
             cluster,
         })
     }
@@ -210,7 +212,7 @@ impl Shards {
     #[must_use]
     pub fn store_handle(&self) -> Option<StoreHandle> {
         let has_store = self.store.read().is_ok_and(|store| store.is_some());
-        has_store.then(|| StoreHandle(Arc::clone(&self.store)))
+        has_store.then(|| StoreHandle(Arc::clone(&self.store), Arc::clone(&self.offers)))
     }
 
     /// Waits for all shards to exit, then flushes and closes the store.
@@ -249,6 +251,10 @@ fn driver_settings(
         first_reserved_descriptor: u32::try_from(open_files.connections).unwrap_or(u32::MAX),
         ..settings.driver
     })
+}
+
+fn new_notifier() -> Result<Notifier, ProbeError> {
+    Notifier::new().map_err(|errno| ProbeError::Refused(errno.into()))
 }
 
 fn ids(count: usize) -> impl Iterator<Item = ShardId> {
@@ -314,7 +320,12 @@ fn engines(
 }
 
 /// The control plane's ends of the queues to the shards.
-type ControlEnds = (Vec<Mailbox>, Vec<CommandSender>, Option<ClusterPorts>);
+type ControlEnds = (
+    Vec<Mailbox>,
+    Vec<CommandSender>,
+    Option<ClusterPorts>,
+    Offers,
+);
 
 /// Starts the store, creates all queues, and sends each shard its context, which starts its event loop.
 fn connect_shards(
@@ -327,14 +338,18 @@ fn connect_shards(
 ) -> Result<(ControlEnds, Option<Store>), StartError> {
     let count = wakers.len();
     let flags: Arc<[_]> = ids(count).map(|_| Arc::new(SleepFlag::new())).collect();
+    let shards = flags.iter().zip(wakers.iter()).map(|(sleeping, waker)| {
+        let (sleeping, waker) = (Arc::clone(sleeping), waker.clone());
+        Arc::new(ShardWake { sleeping, waker }) as Arc<dyn Wake>
+    });
+    let shards: Vec<_> = shards.collect();
+    let (offers, offer_senders) = Offers::new(&shards, new_notifier()?);
     let (store, ports) = match store {
         Some(store) => {
-            let shards = flags.iter().zip(wakers.iter()).map(|(sleeping, waker)| {
-                let (sleeping, waker) = (Arc::clone(sleeping), waker.clone());
-                Arc::new(ShardWake { sleeping, waker }) as Arc<dyn Wake>
-            });
-            let (store, ports) = store.start(clock.wall(), shards.collect())?;
-            (Some(store), ports.into_iter().map(Some).collect())
+            let (store, ports) = store.start(clock.wall(), shards)?;
+            let ports = ports.into_iter().zip(offer_senders);
+            let ports = ports.map(|(port, offers)| Some(StorePort::new(port, offers)));
+            (Some(store), ports.collect())
         }
         None => (None, (0..count).map(|_| None).collect::<Vec<_>>()),
     };
@@ -363,14 +378,14 @@ fn connect_shards(
             flags: Arc::clone(&flags),
             mailbox,
             commands,
-            port: port.map(StorePort::new),
+            port,
             handshakes,
             cluster,
         });
         result.map_err(|_| StartError::Thread("it ended early".into()))?;
     }
     let nodes = nodes.map(ClusterPortsBuilder::into_ports);
-    Ok(((mailboxes, queues, nodes), store))
+    Ok(((mailboxes, queues, nodes, offers), store))
 }
 
 /// Waits for all threads to be ready. Returns their wakers in shard order, or the first error.

@@ -2,6 +2,7 @@
 
 mod handle;
 mod metrics;
+mod offers;
 mod opening;
 mod port;
 mod read_ahead;
@@ -13,6 +14,8 @@ mod wake;
 pub(crate) use handle::SharedStore;
 pub use handle::{StoreCopyError, StoreHandle};
 pub use metrics::{GroupLatency, StoreMetrics, StoreSpace};
+pub(crate) use offers::OfferSender;
+pub use offers::Offers;
 pub use opening::error_chain;
 pub(crate) use opening::{OpenStore, convert_for_mode, open};
 pub(crate) use port::StorePort;

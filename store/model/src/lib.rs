@@ -35,6 +35,7 @@ mod recent_entries;
 mod recent_refcounts;
 mod record;
 mod session_kind;
+mod shared_append;
 mod snapshot;
 mod source;
 mod spelling;
@@ -87,6 +88,7 @@ pub use record::{
 pub use session_kind::{
     ClientSession, ExpirySource, LegacyOwnership, SessionKind, StreamDeclaration,
 };
+pub use shared_append::{Confirmation, SharedAppend};
 pub use snapshot::{OpenSnapshots, SnapshotChunk};
 pub use source::{Source, Visit, VisitUntilError, prefix_end, walk_numbers};
 pub use spelling::canonical_filter;

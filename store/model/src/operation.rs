@@ -11,7 +11,7 @@ use wire_mqtt::PacketId;
 use crate::record::{Flight, Receipt, Subscription};
 use crate::{
     Append, Due, EntryKey, Home, LwwTimestamp, Number, PooledBody, Release, SessionKind,
-    StreamWrite, WriteLog,
+    SharedAppend, StreamWrite, WriteLog,
 };
 
 /// A batch's sequence number: consecutive per shard, starting at 1 in each run of the process.
@@ -38,8 +38,8 @@ pub struct Batch {
 /// does nothing.
 #[derive(Clone, Debug)]
 pub enum Operation {
-    /// Add an entry to an action's buffer.
-    Append(Box<Append>),
+    /// Add an entry to an action's buffer, unless the action has confirmed it by then.
+    Append(Arc<SharedAppend>),
     /// Add an entry to an action's buffer at a position, which names its partition.
     AppendAt(Number, Box<Append>),
     /// Apply committed log entries, atomically with the applied index. Entries must be applied in order and only

@@ -21,7 +21,9 @@ use crate::pool::PoolWriter;
 use crate::recent_entries::RecentEntries;
 use crate::recent_refcounts::RecentRefcounts;
 use crate::record::{Body, Flight, Receipt, Refcount, Will, write_number};
-use crate::{Append, BufferKey, Due, Family, Home, LwwTimestamp, Number, Release, WallClock};
+use crate::{
+    Append, BufferKey, Due, Family, Home, LwwTimestamp, Number, Release, SharedAppend, WallClock,
+};
 
 /// A write batch of the database or the simulator.
 ///
@@ -89,7 +91,7 @@ impl Writer {
         self.clock = clock;
     }
 
-    /// The position that an [`Operation::Append`] gets if it is written next.
+    /// The position that an [`Operation::Append`] without one gets if it is written next.
     #[must_use]
     pub const fn next_position(&self) -> Number {
         self.next
@@ -98,7 +100,7 @@ impl Writer {
     /// Writes one operation.
     pub fn apply(&mut self, operation: &Operation, sink: &mut impl Sink) {
         match operation {
-            Operation::Append(append) => self.append(self.next, append, sink),
+            Operation::Append(entry) => self.append_unconfirmed(entry, sink),
             Operation::AppendAt(position, append) => self.append(*position, append, sink),
             Operation::ApplyLog {
                 partition,
@@ -194,6 +196,12 @@ impl Writer {
             sink.single_delete(family, key);
         } else {
             sink.delete(family, key);
+        }
+    }
+
+    fn append_unconfirmed(&mut self, entry: &SharedAppend, sink: &mut impl Sink) {
+        if entry.claim() {
+            self.append(entry.position().unwrap_or(self.next), &entry.append, sink);
         }
     }
 

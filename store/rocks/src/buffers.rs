@@ -1,12 +1,25 @@
 //! Read access to action buffers from outside the shards.
 
-use store_model::{Append, BufferKey, Number, VisitBuffer, measure_buffers, walk_buffer};
+use std::sync::Arc;
+
+use store_model::{BufferKey, Number, SharedAppend, VisitBuffer, measure_buffers, walk_buffer};
 
 use crate::view::View;
 use crate::{ReadError, Store};
 
-/// Called on the writer's thread with a group's buffer entries and their positions, once it is written. It must not block.
-pub type AppendListener = Box<dyn Fn(Vec<(Number, Append)>) + Send + Sync>;
+/// Called on the writer's thread. It must not block.
+pub type AppendListener = Box<dyn Fn(AppendEvent<'_>) + Send + Sync>;
+
+/// What the writer tells its [`AppendListener`] about the entries outside any partition.
+#[derive(Clone, Copy, Debug)]
+pub enum AppendEvent<'a> {
+    /// The first event. All entries so far are written, at positions below this one.
+    Attached(Number),
+    /// These entries are written next. The listener [places](SharedAppend::place) either all entries or none.
+    Writing(&'a [Arc<SharedAppend>]),
+    /// These entries can be read, unless they were confirmed before.
+    Written(&'a [Arc<SharedAppend>]),
+}
 
 impl Store {
     /// Visits a buffer's entries from `start`. Blocks on the disk, so shards must not call it.
@@ -40,9 +53,7 @@ impl Store {
         let mut bytes = Vec::new();
         key.write_to(&mut bytes);
         self.database.damaged_keys().push((key.family(), bytes));
-        if let Some(writer) = &self.writer {
-            writer.thread().unpark();
-        }
+        self.wake_writer();
     }
 
     /// Entries at lower positions were written by earlier runs.
@@ -54,5 +65,12 @@ impl Store {
     /// Sets the listener for new entries. Only the first call has an effect.
     pub fn on_append(&self, listener: AppendListener) {
         _ = self.database.on_append.set(listener);
+        self.wake_writer();
+    }
+
+    fn wake_writer(&self) {
+        if let Some(writer) = &self.writer {
+            writer.thread().unpark();
+        }
     }
 }

@@ -61,7 +61,7 @@ mod writer;
 mod writer_pool;
 mod yielding_read;
 
-pub use buffers::AppendListener;
+pub use buffers::{AppendEvent, AppendListener};
 pub use check::{Checked, check, check_log};
 pub use checkpoint::CheckpointError;
 pub use damaged::{DamagedStore, VerifyCursor};

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use store_model::{Append, Gc, Number, Operation, Read, RequestId, StoreState, Writer as Encoder};
+use store_model::{Gc, Operation, Read, RequestId, SharedAppend, StoreState, Writer as Encoder};
 use tracing::{error, info, warn};
 
 use crate::budget::Budget;
@@ -20,7 +20,7 @@ use crate::readers::ReaderHandle;
 use crate::shard_state::{Dequeued, ShardState};
 use crate::sweeps::SweepThrottle;
 use crate::writer_pool::WriterPool;
-use crate::{Database, Disk, DiskError, Group, Settings, Stats, WriteSync};
+use crate::{AppendEvent, Database, Disk, DiskError, Group, Settings, Stats, WriteSync};
 
 /// The longest sleep. Only a safety net, because all work unparks the thread.
 const IDLE: Duration = Duration::from_secs(10);
@@ -37,6 +37,8 @@ pub(crate) struct Writer<D> {
     sweeps: SweepThrottle,
     /// When garbage collection may resume after a read error.
     gc_resume_at: Option<Instant>,
+    /// Whether the listener for buffer entries has had its first event.
+    has_listener: bool,
 }
 
 /// Summary of the batches in a group.
@@ -46,8 +48,8 @@ struct Collected {
     operations: usize,
     /// Whether any batch needs an immediate sync.
     is_urgent: bool,
-    /// Its entries for action buffers outside any partition, with their positions.
-    appends: Vec<(Number, Append)>,
+    /// Its entries for action buffers outside any partition.
+    appends: Vec<Arc<SharedAppend>>,
 }
 
 /// Writes and syncs groups, dispatches reads and notifies shards.
@@ -98,6 +100,7 @@ impl<D: Disk> Writer<D> {
             gc: Gc::new(),
             sweeps: SweepThrottle::new(),
             gc_resume_at: None,
+            has_listener: false,
         }
     }
 
@@ -155,6 +158,10 @@ impl<D: Disk> Writer<D> {
     /// Commits the pending batches as one group; false if there were none.
     fn write_group(&mut self, group: &mut Group<'_>) -> bool {
         group.clear();
+        if !self.has_listener && self.database.on_append.get().is_some() {
+            self.has_listener = true;
+            self.report(AppendEvent::Attached(self.encoder.next_position()));
+        }
         let gathered = self.gather(group);
         let (batches, operations) = (gathered.batches, gathered.operations);
         let sync = if gathered.is_urgent {
@@ -173,10 +180,8 @@ impl<D: Disk> Writer<D> {
         }
         self.encoder.finish_group(group);
         if self.committer.commit(group, sync) {
-            if let Some(listener) = self.database.on_append.get()
-                && !gathered.appends.is_empty()
-            {
-                listener(gathered.appends);
+            if !gathered.appends.is_empty() {
+                self.report(AppendEvent::Written(&gathered.appends));
             }
             if gathered.is_urgent {
                 let waiting = self
@@ -195,6 +200,27 @@ impl<D: Disk> Writer<D> {
             stats.record_latency(begun.elapsed());
         }
         true
+    }
+
+    fn report(&self, event: AppendEvent<'_>) {
+        if let Some(listener) = self.database.on_append.get()
+            && self.has_listener
+        {
+            listener(event);
+        }
+    }
+
+    /// Adds the buffer entries among `operations` to `appends`, and lets the listener place them.
+    fn collect_appends(&self, operations: &[Operation], appends: &mut Vec<Arc<SharedAppend>>) {
+        let first = appends.len();
+        for operation in operations {
+            if let Operation::Append(entry) = operation {
+                appends.push(Arc::clone(entry));
+            }
+        }
+        if appends.len() > first {
+            self.report(AppendEvent::Writing(&appends[first..]));
+        }
     }
 
     /// Collects pending batches, and applies the commit delay if any is urgent.
@@ -232,11 +258,8 @@ impl<D: Disk> Writer<D> {
                                 self.encoder.finish_group(group);
                                 group.mark_boundary();
                             }
+                            self.collect_appends(&batch.operations, &mut collected.appends);
                             for operation in &batch.operations {
-                                if let Operation::Append(append) = operation {
-                                    let position = self.encoder.next_position();
-                                    collected.appends.push((position, Append::clone(append)));
-                                }
                                 self.database.note_range_deletion(operation);
                                 self.gc.note(operation);
                                 self.encoder.apply(operation, group);

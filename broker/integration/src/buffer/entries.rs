@@ -1,12 +1,13 @@
 //! Turns the store's records into the entries that actions read.
 
 use core::ops::ControlFlow;
+use std::sync::Arc;
 
 use broker_connectors::Entry;
 use bytes::Bytes;
 use shard_engine::BufferLevel;
 use shard_runtime::StoreHandle;
-use store_model::{Append, BufferEntry, BufferKey, Number, RecordError};
+use store_model::{Append, BufferEntry, BufferKey, Number, RecordError, SharedAppend};
 
 /// A damaged entry gets no output, so it keeps its place until it fails validation.
 pub(super) fn or_empty(entry: Result<BufferEntry<'_>, RecordError>) -> BufferEntry<'_> {
@@ -29,6 +30,26 @@ pub(super) fn to_entry(position: u64, entry: &BufferEntry<'_>) -> Entry {
     }
 }
 
+/// The entry at `position` that `shared` has. Its output is not copied.
+pub(super) fn shared_entry(position: u64, shared: &Arc<SharedAppend>) -> Entry {
+    struct Output(Arc<SharedAppend>);
+
+    impl AsRef<[u8]> for Output {
+        fn as_ref(&self) -> &[u8] {
+            &self.0.append.output
+        }
+    }
+
+    Entry {
+        position,
+        sequence: position,
+        key: shared.append.order_key,
+        created_ms: shared.append.created.0,
+        rule: Arc::clone(&shared.append.rule),
+        output: Bytes::from_owner(Output(Arc::clone(shared))),
+    }
+}
+
 /// The entry that the store has written as `number`.
 pub(super) fn into_entry(number: Number, append: Append) -> Entry {
     Entry {
@@ -44,6 +65,39 @@ pub(super) fn into_entry(number: Number, append: Append) -> Entry {
 fn sequence(number: Number) -> u64 {
     // In a partition, the lowest byte only names the leader's shard.
     number.partition().map_or(number.0, |_| number.0 >> 8)
+}
+
+/// The entries of one read, within its limits. The first always fits.
+pub(super) struct Page {
+    pub(super) entries: Vec<Entry>,
+    /// Whether an entry did not fit.
+    pub(super) is_full: bool,
+    entries_max: usize,
+    bytes_left: usize,
+}
+
+impl Page {
+    pub(super) const fn new(entries_max: usize, bytes_max: usize) -> Self {
+        Self {
+            entries: Vec::new(),
+            is_full: false,
+            entries_max,
+            bytes_left: bytes_max,
+        }
+    }
+
+    /// Adds the next entry, or breaks if the page is full.
+    pub(super) fn push(&mut self, entry: Entry) -> ControlFlow<()> {
+        let bytes = entry.output.len();
+        let fits = self.entries.len() < self.entries_max && bytes <= self.bytes_left;
+        self.is_full |= !fits && !self.entries.is_empty();
+        if self.is_full {
+            return ControlFlow::Break(());
+        }
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+        self.entries.push(entry);
+        ControlFlow::Continue(())
+    }
 }
 
 /// The first positions that fit into a read, given each one's charged bytes. The very first always fits.

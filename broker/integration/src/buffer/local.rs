@@ -1,15 +1,17 @@
 //! Reads a buffer on a single node: from the store, or from memory on a node without one.
 
-use core::ops::ControlFlow;
-use std::collections::BTreeMap;
+use core::ops::{ControlFlow, Range};
+use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use broker_connectors::{Buffer as _, Entry};
 use shard_engine::BufferLevel;
-use store_model::{Append, BufferKey, Number};
+use shard_runtime::StoreHandle;
+use store_model::{Append, BufferKey, Number, SharedAppend};
 
 use super::Queue;
-use super::entries::{first_within, or_empty, read_numbers, to_entry};
+use super::entries::{Page, first_within, or_empty, read_numbers, shared_entry, to_entry};
 use super::tail::Tail;
 use crate::{blocking, lock};
 
@@ -17,7 +19,15 @@ use crate::{blocking, lock};
 pub(super) struct Local {
     state: Mutex<State>,
     /// Apart from `state`, so that the store's writer does not wait for senders.
-    tail: Mutex<Tail>,
+    recent: Mutex<Recent>,
+}
+
+/// The new entries that are in memory.
+#[derive(Debug, Default)]
+struct Recent {
+    tail: Tail,
+    /// The unfinished entries that the store does not have yet, by position. Bounded by the journals of the shards.
+    unwritten: BTreeMap<u64, Arc<SharedAppend>>,
 }
 
 #[derive(Debug, Default)]
@@ -34,9 +44,23 @@ struct State {
 }
 
 impl Local {
-    /// Caches an entry that the store has written.
-    pub(super) fn push_stored(&self, entry: Entry) {
-        lock(&self.tail).push(entry);
+    /// Gives a new entry the `next` position, unless another thread has just placed it.
+    pub(super) fn place(&self, entry: &Arc<SharedAppend>, next: &AtomicU64) {
+        let mut recent = lock(&self.recent);
+        if !entry.is_placed() {
+            let position = next.fetch_add(1, Relaxed);
+            recent.tail.push(shared_entry(position, entry));
+            recent.unwritten.insert(position, Arc::clone(entry));
+            entry.place(Number(position));
+        }
+    }
+
+    /// Records that the store has these entries.
+    pub(super) fn mark_written(&self, entries: &[Arc<SharedAppend>]) {
+        let mut recent = lock(&self.recent);
+        for position in entries.iter().filter_map(|it| it.position()) {
+            recent.unwritten.remove(&position.0);
+        }
     }
 
     pub(super) fn push_in_memory(&self, append: &Append) {
@@ -91,7 +115,7 @@ impl Queue {
             if is_all && entries.len() < max_entries {
                 let room = max_bytes.saturating_sub(bytes);
                 let more = self
-                    .read_now(unread, max_entries - entries.len(), room)
+                    .read_now(unread, Page::new(max_entries - entries.len(), room))
                     .await?;
                 if entries.is_empty() || more.first().is_some_and(|it| it.output.len() <= room) {
                     entries.extend(more);
@@ -104,49 +128,65 @@ impl Queue {
     }
 
     /// The entries from `from` on that are there now.
-    async fn read_now(
-        &self,
-        from: u64,
-        max_entries: usize,
-        max_bytes: usize,
-    ) -> Result<Vec<Entry>, String> {
-        let (mut entries, mut bytes) = (Vec::new(), 0);
-        let mut take = move |entries: &mut Vec<Entry>, entry: Entry| {
-            bytes += entry.output.len();
-            let fits = entries.is_empty() || entries.len() < max_entries && bytes <= max_bytes;
-            entries.extend(fits.then_some(entry));
-            if fits {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        };
-        if let Some(mut cached) = lock(&self.local.tail).entries(from) {
-            _ = cached.try_for_each(|entry| take(&mut entries, entry.clone()));
-            return Ok(entries);
-        }
-        let Some((store, _)) = self.backing.store.get().cloned() else {
+    async fn read_now(&self, mut from: u64, mut page: Page) -> Result<Vec<Entry>, String> {
+        let Some((store, first)) = self.backing.store.get() else {
             let memory = &lock(&self.local.state).memory;
             _ = memory
                 .range(from..)
-                .try_for_each(|(_, entry)| take(&mut entries, entry.clone()));
-            return Ok(entries);
+                .try_for_each(|(_, it)| page.push(it.clone()));
+            return Ok(page.entries);
         };
-        let (name, backing) = (Arc::clone(&self.name), Arc::clone(&self.backing));
+        let Some(&reported) = self.backing.first_reported.get() else {
+            return Ok(self.read_stored(store, from..first.0, page).await?.entries);
+        };
+        while !page.is_full {
+            // The store has all entries before `end`. Beyond it, a read could pass over one that is not written yet.
+            let (end, unwritten) = {
+                let recent = lock(&self.local.recent);
+                if let Some(mut cached) = recent.tail.entries(from).filter(|_| from >= reported) {
+                    _ = cached.try_for_each(|it| page.push(it.clone()));
+                    break;
+                }
+                let start = recent.tail.start().max(reported);
+                match recent.unwritten.range(from..start).next() {
+                    Some((&position, entry)) => (position, Some(shared_entry(position, entry))),
+                    None => (start, None),
+                }
+            };
+            page = self.read_stored(store, from..end, page).await?;
+            from = end;
+            if let Some(entry) = unwritten {
+                _ = page.push(entry);
+                from += 1;
+            }
+        }
+        Ok(page.entries)
+    }
+
+    /// Adds the entries at these positions that the store has to a page.
+    async fn read_stored(
+        &self,
+        store: &StoreHandle,
+        positions: Range<u64>,
+        mut page: Page,
+    ) -> Result<Page, String> {
+        if positions.is_empty() {
+            return Ok(page);
+        }
+        let (store, name) = (store.clone(), Arc::clone(&self.name));
+        let backing = Arc::clone(&self.backing);
         blocking(move || {
-            store.walk_buffer(
-                BufferKey {
-                    action: &name,
-                    position: Number(from),
-                },
-                &mut |position, entry| {
-                    if backing.quarantine.contains(&name, position) {
-                        return ControlFlow::Continue(());
-                    }
-                    take(&mut entries, to_entry(position.0, &or_empty(entry)))
-                },
-            )?;
-            Ok(entries)
+            let (action, position) = (&*name, Number(positions.start));
+            store.walk_buffer(BufferKey { action, position }, &mut |position, entry| {
+                if position.0 >= positions.end {
+                    ControlFlow::Break(())
+                } else if backing.quarantine.contains(action, position) {
+                    ControlFlow::Continue(())
+                } else {
+                    page.push(to_entry(position.0, &or_empty(entry)))
+                }
+            })?;
+            Ok(page)
         })
         .await
     }
@@ -179,7 +219,7 @@ impl Queue {
                         state.read_below = entry.position + 1;
                     }
                 }
-                lock(&self.local.tail).drop_below(state.read_below);
+                lock(&self.local.recent).tail.drop_below(state.read_below);
                 return Ok(entries);
             }
             appended
@@ -196,24 +236,48 @@ impl Queue {
             let found = positions.iter().filter_map(|it| memory.get(it).cloned());
             return Ok(found.collect());
         };
-        let wanted: Vec<_> = positions.iter().map(|it| (*it, Number(*it))).collect();
+        let (mut entries, mut wanted) = (Vec::new(), Vec::new());
+        {
+            let unwritten = &lock(&self.local.recent).unwritten;
+            for &position in positions {
+                match unwritten.get(&position) {
+                    Some(entry) => entries.push(shared_entry(position, entry)),
+                    None => wanted.push((position, Number(position))),
+                }
+            }
+        }
         let name = Arc::clone(&self.name);
-        blocking(move || read_numbers(&store, &name, &wanted)).await
+        entries.extend(blocking(move || read_numbers(&store, &name, &wanted)).await?);
+        entries.sort_by_key(|it| it.position);
+        Ok(entries)
     }
 
-    pub(super) fn finish_local(&self, positions: &[u64]) {
+    /// Returns whether the store has finished entries to remove.
+    pub(super) fn finish_local(&self, positions: &[u64]) -> bool {
         let state = &mut *lock(&self.local.state);
-        let (mut count, mut bytes) = (0, 0);
+        let (mut count, mut bytes, mut shards) = (0, 0, BTreeSet::new());
+        let mut recent = lock(&self.local.recent);
         for position in positions {
             let Some(cost) = state.unreleased.remove(position) else {
                 continue;
             };
             (count, bytes) = (count + 1, bytes + cost);
-            if state.memory.remove(position).is_none() {
+            let confirmation = recent.unwritten.remove(position).map(|it| it.confirm());
+            shards.extend(confirmation.and_then(|it| it.awaited_by));
+            if state.memory.remove(position).is_none()
+                && confirmation.is_none_or(|it| it.needs_release)
+            {
                 state.finished.push(Number(*position));
             }
         }
+        drop(recent);
         self.level.remove(count, bytes);
+        if let Some((store, _)) = self.backing.store.get() {
+            for shard in shards {
+                store.offers().wake(shard);
+            }
+        }
+        !state.finished.is_empty()
     }
 
     /// Stops counting an entry that has been read. Returns its number in the store.

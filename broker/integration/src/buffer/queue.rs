@@ -208,8 +208,8 @@ impl Buffer for Queue {
     fn finish(&self, positions: &[u64]) {
         if self.is_partitioned() {
             self.update(|merge| merge.release(positions));
-        } else {
-            self.finish_local(positions);
+        } else if !self.finish_local(positions) {
+            return;
         }
         self.backing.released.notify_one();
     }

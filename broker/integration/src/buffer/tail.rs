@@ -7,20 +7,19 @@ use shard_engine::BufferLevel;
 
 use crate::limits::CACHED_BYTES_MAX;
 
-/// Copies of all entries that the store has reported from some position on.
+/// All new entries from some position on.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
-    /// That position. `None` before the first report.
-    start: Option<u64>,
+    /// The entries before this position have been dropped.
+    start: u64,
     /// At [`CACHED_BYTES_MAX`], the oldest are dropped.
     entries: VecDeque<Entry>,
     bytes: u64,
 }
 
 impl Tail {
-    /// Adds the next entry that the store has written.
+    /// Adds the next entry.
     pub(super) fn push(&mut self, entry: Entry) {
-        self.start.get_or_insert(entry.position);
         self.bytes += BufferLevel::cost(entry.output.len());
         self.entries.push_back(entry);
         while self.bytes > CACHED_BYTES_MAX {
@@ -28,16 +27,20 @@ impl Tail {
         }
     }
 
-    /// The entries from a position on, or `None` if the store may have others among them.
+    pub(super) const fn start(&self) -> u64 {
+        self.start
+    }
+
+    /// The entries from a position on, or `None` if some of them have been dropped.
     pub(super) fn entries(&self, from: u64) -> Option<impl Iterator<Item = &Entry>> {
         let skipped = self.entries.partition_point(|it| it.position < from);
-        (from >= self.start?).then(|| self.entries.range(skipped..))
+        (from >= self.start).then(|| self.entries.range(skipped..))
     }
 
     pub(super) fn drop_below(&mut self, position: u64) {
         while let Some(entry) = self.entries.pop_front_if(|it| it.position < position) {
             self.bytes -= BufferLevel::cost(entry.output.len());
-            self.start = Some(entry.position + 1);
+            self.start = entry.position + 1;
         }
     }
 }
@@ -65,10 +68,9 @@ pub(super) mod tests {
     #[test]
     fn a_reader_that_would_miss_an_entry_is_sent_to_the_store() {
         let mut tail = Tail::default();
-        assert_eq!(positions(&tail, 10), None);
         tail.push(large_entry(10));
         tail.push(large_entry(20));
-        assert_eq!(positions(&tail, 9), None);
+        assert_eq!(positions(&tail, 9), Some(vec![10, 20]));
         assert_eq!(positions(&tail, 11), Some(vec![20]));
         tail.push(large_entry(30));
         assert_eq!(positions(&tail, 10), None);

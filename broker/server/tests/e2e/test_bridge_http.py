@@ -397,3 +397,36 @@ def test_a_connection_is_reused_only_after_a_complete_response(broker: Broker, t
         until(lambda number=number: number in answered, "the response is sent", 60)
     await_metrics(broker, ACTION, {"success": len(script) - 1, "failed": 1, "retried": 0})
     assert list(answered.values()) == [(f"{HOST}:{target.port}", "/", used) for _, _, used in script]
+
+
+@pytest.mark.config({"node.shards": 2})
+def test_what_the_target_confirms_in_time_is_not_stored_and_the_rest_is(broker: Broker, target: Target) -> None:
+    target.start()
+    bridge(broker, target)
+    await_status(broker, ACTION)
+    devices, sent = [broker.client(f"d{number}") for number in range(8)], []
+
+    def send(qos: int) -> None:
+        for number, device in enumerate(devices):
+            sent.append(f"{number} {len(sent)}".encode())
+            device.publish("t/a", sent[-1], qos)
+
+    def has_skipped() -> bool:
+        send(0)
+        target.bodies(len(sent))
+        return broker.counter("store.skipped") > 0
+
+    until(has_skipped, "an entry is confirmed before it is written", 60)
+    # Refused entries are read again, some before the store has them.
+    target.status = lambda _: 503
+    for qos in (0, 1, 0, 1):
+        send(qos)
+    broker.kill()
+    target.status = lambda _: 200
+    broker.start()
+    until(lambda: {request.body for request in target.accepted} == set(sent), "all messages arrive", 60)
+    await_metrics(broker, ACTION, {"queuing": 0})
+    firsts = list(dict.fromkeys(request.body for request in target.accepted))
+    for number in range(len(devices)):
+        prefix = f"{number} ".encode()
+        assert [it for it in firsts if it.startswith(prefix)] == [it for it in sent if it.startswith(prefix)]

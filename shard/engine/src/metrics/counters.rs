@@ -307,7 +307,7 @@ counters! {
     store_operations = "store.operations",
     /// Batches handed to the store.
     store_batches = "store.batches",
-    /// Messages that were never written, because they left their session's queue before the commit.
+    /// Messages that were never written, because a session or an action confirmed them before the commit.
     store_skipped = "store.skipped",
     /// Clients disconnected with 0x83 because of an internal error.
     bugs = "bugs",

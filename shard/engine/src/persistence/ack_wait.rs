@@ -1,9 +1,10 @@
-//! Keeps batches from the store while their consumers are about to acknowledge them, so that they need no write.
+//! Keeps batches from the store while their consumers and actions are about to acknowledge them, so that they need no write.
 
 use core::time::Duration;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
-use store_model::{Batch, EntryPlace, Number, Operation, Queued, Sequence};
+use store_model::{Batch, EntryPlace, Number, Operation, Queued, Sequence, SharedAppend};
 use wire_message::{Instant, Qos};
 
 use crate::limits::{AWAITED_ENTRIES_MAX, QUICK_BATCHES_MIN, WASTED_WAITS_MAX};
@@ -25,10 +26,13 @@ pub(super) struct AckWait {
     sync_time: Duration,
 }
 
-/// The entries of a batch that are in flight, by message and session.
+/// What a batch has in flight.
 #[derive(Debug)]
 struct Unacknowledged {
+    /// Queue entries, by message and session.
     entries: VecDeque<(Number, Number)>,
+    /// Entries of action buffers.
+    offers: Vec<Arc<SharedAppend>>,
     since: Instant,
 }
 
@@ -58,9 +62,11 @@ impl AckWait {
     /// waits for begins a wait.
     pub(super) fn add(&mut self, batch: &Batch, now: Instant) -> bool {
         let is_first = self.waiting.is_empty();
-        let added = Unacknowledged::of(batch, now)
-            .filter(|it| !is_first || batch.urgent && !it.entries.is_empty());
-        added.map(|it| self.waiting.push_back(it)).is_some()
+        let added =
+            Unacknowledged::of(batch, now).filter(|it| !is_first || batch.urgent && !it.is_empty());
+        added
+            .map(|it| self.waiting.push_back(it.awaited()))
+            .is_some()
     }
 
     /// Records a consumer's acknowledgement. Returns the position of the waiting batch that has its entry.
@@ -73,11 +79,20 @@ impl AckWait {
         self.waiting.iter_mut().position(|it| it.remove(place))
     }
 
+    /// Forgets the buffer entries that their actions have confirmed.
+    pub(super) fn note_confirmations(&mut self, now: Instant) {
+        let sample = self.sample.iter_mut().map(|(_, it)| it);
+        let sample = sample.filter(|it| now.since(it.since) < self.limit);
+        for batch in sample.chain(&mut self.waiting) {
+            batch.offers.retain(|it| !it.is_confirmed());
+        }
+    }
+
     /// When the first batch must be submitted. It is due at once if it is acknowledged.
     pub(super) fn due(&self) -> Option<Instant> {
         let first = self.waiting.front()?;
         let wait = self.sync_time.min(self.limit);
-        Some(if first.entries.is_empty() {
+        Some(if first.is_empty() {
             first.since
         } else {
             first.since + wait
@@ -86,9 +101,7 @@ impl AckWait {
 
     /// Ends the wait of the first batch if it is acknowledged.
     pub(super) fn pop_acknowledged(&mut self) -> bool {
-        self.waiting
-            .pop_front_if(|it| it.entries.is_empty())
-            .is_some()
+        self.waiting.pop_front_if(|it| it.is_empty()).is_some()
     }
 
     /// Records whether anything of an acknowledged batch is left to write. The first ones after a sync have the removals of its messages.
@@ -113,8 +126,8 @@ impl AckWait {
     /// Takes a batch that is submitted for a sync as the sample, unless there is one.
     pub(super) fn submitted(&mut self, batch: &Batch, now: Instant) {
         if self.sample.is_none() && batch.urgent && !self.limit.is_zero() {
-            let sample = Unacknowledged::of(batch, now).filter(|it| !it.entries.is_empty());
-            self.sample = sample.map(|it| (batch.sequence, it));
+            let sample = Unacknowledged::of(batch, now).filter(|it| !it.is_empty());
+            self.sample = sample.map(|it| (batch.sequence, it.awaited()));
         }
     }
 
@@ -124,7 +137,7 @@ impl AckWait {
         };
         let took = now.since(sample.since).min(self.limit);
         self.sync_time = (self.sync_time * 3 + took) / 4;
-        if sample.entries.is_empty() {
+        if sample.is_empty() {
             self.quick_batches = self.quick_batches.saturating_add(1);
         } else {
             self.give_up();
@@ -140,6 +153,7 @@ impl Unacknowledged {
         }
         let mut all = Self {
             entries: VecDeque::new(),
+            offers: Vec::new(),
             since,
         };
         for operation in &batch.operations {
@@ -156,11 +170,26 @@ impl Unacknowledged {
                         .iter()
                         .map(|it| (enqueue.number, it.session)),
                 );
-            } else {
+            } else if let Operation::Append(entry) = operation
+                && entry.offered_by.is_some()
+                && all.offers.len() < AWAITED_ENTRIES_MAX
+            {
+                all.offers.push(Arc::clone(entry));
+            } else if !matches!(operation, Operation::Release(_)) {
                 return None;
             }
         }
         Some(all)
+    }
+
+    /// Has the actions wake the shard for the entries that they have not confirmed yet.
+    fn awaited(mut self) -> Self {
+        self.offers.retain(|it| it.await_confirmation());
+        self
+    }
+
+    fn is_empty(&self) -> bool {
+        self.entries.is_empty() && self.offers.is_empty()
     }
 
     fn remove(&mut self, place: &EntryPlace) -> bool {

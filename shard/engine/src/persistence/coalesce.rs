@@ -1,6 +1,13 @@
-//! Drops the messages whose queue entries a batch both adds and removes.
+//! Drops the messages of a batch that their receivers have already acknowledged.
 
 use store_model::{Enqueue, Operation};
+
+/// Drops the buffer entries that their actions have confirmed, and returns their number.
+pub(super) fn drop_confirmed_entries(operations: &mut Vec<Operation>) -> u64 {
+    let before = operations.len();
+    operations.retain(|it| !matches!(it, Operation::Append(entry) if entry.is_confirmed()));
+    (before - operations.len()) as u64
+}
 
 /// Drops each message together with the removals of all its entries, and returns the number of such messages.
 ///

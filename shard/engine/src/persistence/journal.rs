@@ -16,7 +16,7 @@ use store_model::{
 use wire_message::{Instant, ShardId};
 
 use super::ack_wait::AckWait;
-use super::coalesce::drop_removed_entries;
+use super::coalesce::{drop_confirmed_entries, drop_removed_entries};
 use super::pacer::Pacer;
 use super::promises::{PromiseId, Promises};
 use crate::interface::{Output, Outputs};
@@ -215,6 +215,11 @@ impl Journal {
         true
     }
 
+    /// Records that actions have confirmed some of the entries that batches wait for.
+    pub(crate) fn note_confirmations(&mut self, now: Instant) {
+        self.ack_wait.note_confirmations(now);
+    }
+
     /// Begins a transaction: the following operations are not split across batches.
     pub(crate) fn begin(&mut self) {
         let room = BATCH_OPERATIONS_MAX - TRANSACTION_OPERATIONS_MAX;
@@ -331,6 +336,15 @@ impl Journal {
         self.pacer.close();
     }
 
+    /// Like [`Self::close_batch`], but while an earlier batch is being replicated, the writes until then share the next round.
+    pub(crate) fn close_after_commit(&mut self, now: Instant) {
+        if self.durable < self.submitted {
+            self.pacer.wait_for_commit(now);
+        } else {
+            self.close_batch();
+        }
+    }
+
     /// Like [`Self::close_batch`], and no batch waits for acknowledgements any longer.
     pub(crate) fn flush(&mut self) {
         self.close_batch();
@@ -407,11 +421,12 @@ impl Journal {
         new == 0
     }
 
-    /// Takes the first batch, without the messages that it also removes.
+    /// Takes the first batch, without the messages that need no write any more.
     fn take_batch(&mut self, submitted: &mut Submitted) -> Option<Batch> {
         let mut batch = self.batches.pop_front()?;
         self.capacity_hint = batch.operations.len();
         submitted.skipped += drop_removed_entries(&mut batch.operations);
+        submitted.skipped += drop_confirmed_entries(&mut batch.operations);
         Some(batch)
     }
 
@@ -486,6 +501,9 @@ impl Journal {
             self.durable += 1;
             let size = self.batch_sizes.pop_front();
             self.size -= size.expect("every pending batch has a size");
+        }
+        if self.durable == self.submitted {
+            self.pacer.committed();
         }
         if self.has_promises() {
             return Sequence(self.promises.reached(through.0));
@@ -566,9 +584,8 @@ fn size_bytes(operation: &Operation) -> u64 {
             let entries = OPERATION_BYTES * enqueue.entries.len() as u64;
             return entries + enqueue.message.cost_bytes() as u64 + partition_bytes(enqueue);
         }
-        Operation::Append(append) | Operation::AppendAt(_, append) => {
-            return OPERATION_BYTES + append.output.len() as u64;
-        }
+        Operation::Append(entry) => return OPERATION_BYTES + entry.append.output.len() as u64,
+        Operation::AppendAt(_, append) => return OPERATION_BYTES + append.output.len() as u64,
         Operation::Release(release) => return OPERATION_BYTES * release.positions.len() as u64,
         Operation::PutWill(will) => &will.message,
         Operation::Stream(_, StreamWrite::Index(update)) => {

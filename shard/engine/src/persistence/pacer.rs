@@ -5,7 +5,7 @@ use core::time::Duration;
 use store_model::{Batch, Operation};
 use wire_message::Instant;
 
-use crate::limits::OPEN_BATCH_OPERATIONS_MAX;
+use crate::limits::{BEHIND_COMMIT_MAX, OPEN_BATCH_OPERATIONS_MAX};
 use crate::settings::CommitSettings;
 
 /// Keeps a batch open while the shard has other work, for at most the commit interval.
@@ -23,6 +23,8 @@ struct OpenBatch {
     /// The number of its operations, if it lingers.
     lingering: Option<usize>,
     due: Instant,
+    /// Whether it stays open on an idle shard until the earlier batches are committed.
+    is_behind_commit: bool,
 }
 
 impl Pacer {
@@ -44,7 +46,22 @@ impl Pacer {
 
     /// Whether the open batch must be submitted when the shard becomes idle.
     pub(super) fn waits_for_idle(&self) -> bool {
-        self.open.is_some_and(|it| it.lingering.is_none())
+        self.open
+            .is_some_and(|it| it.lingering.is_none() && !it.is_behind_commit)
+    }
+
+    /// Keeps the open batch open on an idle shard, until [`Self::committed`] or for a short time.
+    pub(super) fn wait_for_commit(&mut self, now: Instant) {
+        if let Some(open) = &mut self.open {
+            (open.is_behind_commit, open.due) = (true, open.due.min(now + BEHIND_COMMIT_MAX));
+        }
+    }
+
+    /// All earlier batches are committed.
+    pub(super) const fn committed(&mut self) {
+        if let Some(open) = &mut self.open {
+            open.is_behind_commit = false;
+        }
     }
 
     /// Whether the batch is open, and its deadline still holds.
@@ -66,6 +83,7 @@ impl Pacer {
         let mut open = self.open.unwrap_or(OpenBatch {
             lingering: Some(0),
             due: now + self.settings.linger,
+            is_behind_commit: false,
         });
         open.lingering = open
             .lingering
@@ -80,9 +98,12 @@ impl Pacer {
     }
 }
 
-/// Whether the operation has no effect until a restart. Actions and streams deliver only what is written, and in a
-/// cluster, routes and wills follow the commit of a session's changes.
-const fn can_linger(operation: &Operation) -> bool {
+/// Whether the operation has no effect until a restart. Streams deliver only what is written, and so do actions unless
+/// an entry is offered to them. In a cluster, routes and wills follow the commit of a session's changes.
+fn can_linger(operation: &Operation) -> bool {
+    if let Operation::Append(entry) = operation {
+        return entry.offered_by.is_some();
+    }
     matches!(
         operation,
         Operation::DropFlight { .. }

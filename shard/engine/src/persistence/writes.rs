@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use store_model::{DelayedKey, Due, Operation, Read};
+use store_model::{Append, DelayedKey, Due, Operation, Read, SharedAppend};
 use wire_message::{Instant, Message};
 
 use super::{Continuation, DurableWaiter, Persistence, Reader, Watermarks};
@@ -39,6 +39,17 @@ impl Persistence {
             message: Arc::clone(message),
         });
         Some(DelayedKey { due, number })
+    }
+
+    /// Writes an entry of an action buffer. One that `is_offered` also goes to its action at once, and needs no write if
+    /// that confirms it in time.
+    pub(crate) fn write_entry(&mut self, append: Append, is_offered: bool) {
+        let is_offered = is_offered && self.journal().can_write();
+        let entry = Arc::new(SharedAppend::new(append, is_offered.then_some(self.shard)));
+        if is_offered {
+            self.offers.push(Arc::clone(&entry));
+        }
+        self.push(Operation::Append(entry));
     }
 
     /// Writes `operations` once `waits` is durable.

@@ -31,8 +31,15 @@ impl Shard {
         }
     }
 
-    /// Passes the store's events to the engine.
+    /// Passes the confirmations of bridges and the store's events to the engine.
     pub(super) fn poll_store(&mut self) {
+        if self
+            .port
+            .as_ref()
+            .is_some_and(|it| it.offers.take_confirmations())
+        {
+            self.engine.handle_confirmations(self.state.now);
+        }
         for _ in 0..STORE_EVENTS_PER_TURN_MAX {
             let Some(event) = self.port.as_mut().and_then(StorePort::poll) else {
                 return;
@@ -42,9 +49,15 @@ impl Shard {
         self.state.unfinished = true;
     }
 
-    /// Submits the turn's batch to the store, and sends durability watermarks to other shards.
+    /// Submits the turn's batch to the store, offers its buffer entries to the bridges, and sends durability watermarks to other shards.
     pub(super) fn end_turn(&mut self) {
         self.engine.end_turn(self.state.now, &mut self.state.out);
+        // Before the store's writer is woken, because the bridge has the longer way to go.
+        if self.engine.has_offers()
+            && let Some(port) = &mut self.port
+        {
+            port.offers.send(&mut self.engine);
+        }
         self.perform();
         for index in self.rings.active() {
             self.state.unfinished |= self.rings[index].flush_pending();

@@ -8,16 +8,16 @@ use std::sync::{Arc, PoisonError, RwLock};
 use store_model::{BufferKey, DiskPressure, Number, StoreState, VisitBuffer};
 use store_rocks::{AppendListener, Store, VerifyCursor, WriteCallback};
 
-use super::StoreMetrics;
 use super::metrics::metrics;
 use super::opening::error_chain;
+use super::{Offers, StoreMetrics};
 
 /// The running store, or `None` once it is closed. Closing waits for current readers.
 pub(crate) type SharedStore = Arc<RwLock<Option<Store>>>;
 
 /// A thread-safe handle for store metrics, checkpoints and action buffers.
 #[derive(Clone, Debug)]
-pub struct StoreHandle(pub(crate) SharedStore);
+pub struct StoreHandle(pub(crate) SharedStore, pub(crate) Arc<Offers>);
 
 /// Why a checkpoint failed. No partial copy remains.
 #[derive(Debug, thiserror::Error)]
@@ -98,6 +98,12 @@ impl StoreHandle {
             store.on_append(listener);
             store.first_position()
         })
+    }
+
+    /// The new buffer entries that come straight from the shards.
+    #[must_use]
+    pub fn offers(&self) -> &Offers {
+        &self.1
     }
 
     /// See [`Store::before_client_data`].

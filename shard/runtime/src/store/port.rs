@@ -3,16 +3,23 @@
 use store_model::{Batch, Event, Read, RequestId, WallClock};
 use store_rocks::Port;
 
+use super::OfferSender;
+
 /// A store port with one event of lookahead, so that the shard can check for input before it sleeps.
 #[derive(Debug)]
 pub(crate) struct StorePort {
     port: Port,
     peeked: Option<Event>,
+    pub(crate) offers: OfferSender,
 }
 
 impl StorePort {
-    pub(crate) const fn new(port: Port) -> Self {
-        Self { port, peeked: None }
+    pub(crate) const fn new(port: Port, offers: OfferSender) -> Self {
+        Self {
+            port,
+            peeked: None,
+            offers,
+        }
     }
 
     /// The next event.
@@ -20,10 +27,10 @@ impl StorePort {
         self.peeked.take().or_else(|| self.port.poll())
     }
 
-    /// Whether no event is pending.
+    /// Whether no event or confirmation is pending.
     pub(crate) fn is_empty(&mut self) -> bool {
         self.peeked = self.poll();
-        self.peeked.is_none()
+        self.peeked.is_none() && !self.offers.has_confirmations()
     }
 
     pub(crate) fn set_clock(&self, clock: WallClock) {

@@ -5,8 +5,8 @@ use std::io;
 use std::path::Path;
 
 use store_model::{
-    Due, Forward, ImportPhase, ImportRecord, Number, Numbers, Operation, StreamWrite, UnixMillis,
-    WallClock, Writer,
+    Due, Forward, ImportPhase, ImportRecord, Number, Numbers, Operation, SharedAppend, StreamWrite,
+    UnixMillis, WallClock, Writer,
 };
 use tracing::warn;
 use wire_message::ShardId;
@@ -84,7 +84,9 @@ fn operations(
 ) -> Vec<Operation> {
     let number = numbers.take();
     match record {
-        ImportRecord::Buffered(append) => vec![Operation::Append(append)],
+        ImportRecord::Buffered(append) => {
+            vec![Operation::Append(SharedAppend::new(*append, None).into())]
+        }
         ImportRecord::Entry(_, entry) => entry.into_operations(*session, number).collect(),
         // A record names its group by a hash, which depends on the store's seed. The client of a copied will may be connected to its old cluster.
         ImportRecord::Group(..)

@@ -1,21 +1,26 @@
 //! Action buffers: one order for all shards, across restarts and imports.
 
 use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc;
 
-use store_model::{Append, BufferKey, Number, Operation, Release, UnixMillis};
-use store_rocks::{Existing, Settings, Store, import};
+use store_model::{Append, BufferKey, Number, Operation, Release, SharedAppend, UnixMillis};
+use store_rocks::{AppendEvent, Existing, Settings, Store, import};
 
 use crate::rig::{OPTIONS, open, start, write};
 
-pub(crate) fn append(action: &str, output: &[u8]) -> Operation {
-    Operation::Append(Box::new(Append {
+pub(crate) fn entry(action: &str, output: &[u8]) -> Append {
+    Append {
         action: action.into(),
         order_key: 7,
         created: UnixMillis(1_000),
         rule: "hot".into(),
         output: output.into(),
-    }))
+    }
+}
+
+pub(crate) fn append(action: &str, output: &[u8]) -> Operation {
+    Operation::Append(SharedAppend::new(entry(action, output), None).into())
 }
 
 pub(crate) fn entries(store: &Store, action: &str) -> (Vec<Number>, Vec<u8>) {
@@ -35,17 +40,33 @@ fn entries_stay_in_order_until_they_are_released() {
     let folder = crate::file_locks::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 2, Settings::default());
     let (told, appended) = mpsc::channel();
-    store.on_append(Box::new(move |entries| _ = told.send(entries)));
+    let next = AtomicU64::new(0);
+    store.on_append(Box::new(move |event| match event {
+        AppendEvent::Attached(first) => next.store(first.0, Relaxed),
+        AppendEvent::Writing(entries) => {
+            for entry in entries {
+                entry.place(Number(next.fetch_add(10, Relaxed)));
+            }
+        }
+        AppendEvent::Written(entries) => _ = told.send(entries.to_vec()),
+    }));
+    // The listener takes effect with the next group.
+    write(&mut ports[0], 1, Vec::new());
     write(
         &mut ports[1],
         1,
         vec![append("a", b"1"), append("ab", b"x")],
     );
-    write(&mut ports[0], 1, vec![append("a", b"2")]);
+    write(&mut ports[0], 2, vec![append("a", b"2")]);
     let groups: Vec<_> = appended.try_iter().collect();
     assert_eq!(groups.len(), 2);
-    let reported = groups.iter().flatten().filter(|it| &*it.1.action == "a");
-    let reported: (Vec<_>, Vec<_>) = reported.map(|it| (it.0, it.1.output[0])).unzip();
+    let reported = groups
+        .iter()
+        .flatten()
+        .filter(|it| &*it.append.action == "a");
+    let reported: (Vec<_>, Vec<_>) = reported
+        .map(|it| (it.position().unwrap(), it.append.output[0]))
+        .unzip();
     assert_eq!(reported, entries(&store, "a"));
     drop(store);
 
@@ -61,6 +82,17 @@ fn entries_stay_in_order_until_they_are_released() {
     write(&mut ports[0], 2, vec![Operation::Release(release.into())]);
     assert_eq!(entries(&store, "a").1, b"3");
     assert_eq!(entries(&store, "ab").1, b"x");
+}
+
+#[test]
+fn an_entry_that_its_action_has_confirmed_is_not_written() {
+    let folder = crate::file_locks::tempdir().expect("the disk is writable");
+    let (store, mut ports) = start(folder.path(), 1, Settings::default());
+    let confirmed = SharedAppend::new(entry("a", b"1"), None);
+    assert!(!confirmed.confirm().needs_release);
+    let operations = vec![Operation::Append(confirmed.into()), append("a", b"2")];
+    write(&mut ports[0], 1, operations);
+    assert_eq!(entries(&store, "a").1, b"2");
 }
 
 #[test]

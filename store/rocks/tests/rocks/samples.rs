@@ -1,7 +1,8 @@
 //! Sample stores of every format, as left by a killed process, all of which must stay readable.
 //!
 //! When raising the format, write its sample with `SKEIN_WRITE_SAMPLE=1 cargo test -p store-rocks samples`. Keep the
-//! earlier samples unchanged. Beside them are samples of an import source, and of the files that record damage.
+//! earlier samples unchanged. Beside them are samples of an import source, of the files that record damage, and of the
+//! marker of an unconfirmed copy.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -14,6 +15,7 @@ use store_model::{
 };
 use store_rocks::{
     Database, Existing, ImportSource, KvTable, Settings, check, damage_reports, import,
+    is_unconfirmed, set_unconfirmed,
 };
 use tempfile::TempDir;
 use wire_message::Seed;
@@ -123,9 +125,8 @@ fn write_sample() {
     let mut applied = Vec::from(REPLICATED.map(put_session));
     applied.push(enqueue(1_001, &REPLICATED, 0));
     applied.extend([put_outbox(3, 1_003), put_sequence(7, 8, &[3])]);
-    if let Operation::Append(output) = append("http:a", b"out") {
-        applied.push(Operation::AppendAt(Number(1_004).in_partition(3), output));
-    }
+    let output = Box::new(crate::buffers::entry("http:a", b"out"));
+    applied.push(Operation::AppendAt(Number(1_004).in_partition(3), output));
     applied.extend(stream(session(3, 3)));
     write(&mut ports[0], 2, replicate(1, applied));
     let remove = Operation::Remove(EntryPlace {
@@ -301,4 +302,13 @@ fn the_reports_of_incidents_are_found() {
     ];
     let expected = expected.map(|(folder, text)| (samples.join(folder), text.to_owned()));
     assert_eq!(damage_reports(&samples), expected);
+}
+
+#[test]
+fn a_restored_copy_is_unconfirmed_until_its_marker_is_removed() {
+    let data_dir = crate::file_locks::tempdir().expect("the disk is writable");
+    copy(&named("copy"), data_dir.path());
+    assert!(is_unconfirmed(data_dir.path()));
+    set_unconfirmed(data_dir.path(), false).expect("the disk is writable");
+    assert!(!is_unconfirmed(data_dir.path()));
 }

@@ -64,12 +64,19 @@ impl Clients {
         }
     }
 
-    /// Hands buffer entries to the store and reports to the control side. Returns what must be durable.
-    fn flush(&mut self, effects: &mut RuleEffects, out: &mut Outputs) -> Watermarks {
+    /// Hands buffer entries to the store and their actions, and reports to the control side. Returns what must be durable.
+    fn flush(
+        &mut self,
+        effects: &mut RuleEffects,
+        is_replicated: bool,
+        out: &mut Outputs,
+    ) -> Watermarks {
         let before = self.store.journal().operations();
         for append in effects.appends.drain(..) {
             if self.store.journal().is_on() {
-                self.store.push(Operation::Append(Box::new(append)));
+                // The broker's own buffers have no bridge, and a cluster node's bridges read only what is stored.
+                let is_offered = !append.action.starts_with('$') && !is_replicated;
+                self.store.write_entry(append, is_offered);
             } else {
                 effects.reports.push(RuleReport::Append(append));
             }
@@ -309,7 +316,8 @@ impl Engine {
             *message = Arc::new(stamped.to_message());
         }
         let waits = if effects.is_node_local {
-            self.clients.flush(&mut effects, out)
+            self.clients
+                .flush(&mut effects, self.cluster.is_replicated(), out)
         } else {
             Watermarks::NONE
         };
@@ -324,7 +332,8 @@ impl Engine {
             self.send_rule_outputs(&mut appends, out);
         }
         let mut pending = core::mem::take(&mut self.clients.rules.state.pending);
-        self.clients.flush(&mut pending, out);
+        self.clients
+            .flush(&mut pending, self.cluster.is_replicated(), out);
         self.clients.rules.state.pending = pending;
     }
 
@@ -348,7 +357,9 @@ impl Engine {
             if !job.effects.appends.is_empty() || !job.effects.reports.is_empty() {
                 let sent = self.send_rule_outputs(&mut job.effects.appends, out);
                 job.waits.join(&sent);
-                job.waits.join(&self.clients.flush(&mut job.effects, out));
+                let is_replicated = self.cluster.is_replicated();
+                job.waits
+                    .join(&self.clients.flush(&mut job.effects, is_replicated, out));
             }
             let Some(Republication {
                 message,

@@ -1,6 +1,8 @@
 //! Committing a turn's writes, and handling durability reports of the store and other shards.
 
-use store_model::{DiskPressure, Event, StoreState};
+use std::sync::Arc;
+
+use store_model::{DiskPressure, Event, SharedAppend, StoreState};
 use wire_message::{Instant, ShardId};
 use wire_mqtt::{PacketId, ReasonCode};
 
@@ -33,11 +35,35 @@ impl Engine {
         self.clients.store.journal().waits_for_idle()
     }
 
-    /// No input is waiting, so the next [`Self::end_turn`] submits the writes that were kept for a larger commit.
+    /// No input is waiting, so the next [`Self::end_turn`] submits the writes that were kept for a larger commit. Replicated
+    /// ones first wait for the commit that is under way.
     pub fn handle_idle(&mut self) {
-        if self.waits_for_idle() {
-            self.clients.store.journal_mut().close_batch();
+        if !self.waits_for_idle() {
+            return;
         }
+        let journal = self.clients.store.journal_mut();
+        if self.cluster.is_replicated() {
+            journal.close_after_commit(self.clients.now);
+        } else {
+            journal.close_batch();
+        }
+    }
+
+    /// Whether [`Self::next_offer`] may have an entry.
+    #[inline]
+    pub fn has_offers(&mut self) -> bool {
+        !self.clients.store.offers_mut().is_empty()
+    }
+
+    /// Takes the oldest new entry of an action buffer, for the driver to pass to its action. One that stays here reaches
+    /// the action through the store.
+    pub fn next_offer(&mut self) -> Option<Arc<SharedAppend>> {
+        self.clients.store.offers_mut().pop()
+    }
+
+    /// Actions have confirmed entries that this shard [awaits](SharedAppend::await_confirmation).
+    pub fn handle_confirmations(&mut self, now: Instant) {
+        self.clients.store.journal_mut().note_confirmations(now);
     }
 
     pub(crate) fn commit_turn(&mut self, out: &mut Outputs) {

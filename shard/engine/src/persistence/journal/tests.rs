@@ -3,12 +3,14 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use store_model::{EntryPlace, Home, Origin, Queued, Receipt, UnixMillis};
+use store_model::{Append, EntryPlace, Home, Origin, Queued, Receipt, SharedAppend, UnixMillis};
 use wire_message::{Expiry, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 use wire_mqtt::PacketId;
 
 use super::*;
-use crate::limits::{OPEN_BATCH_OPERATIONS_MAX, QUICK_BATCHES_MIN, WASTED_WAITS_MAX};
+use crate::limits::{
+    BEHIND_COMMIT_MAX, OPEN_BATCH_OPERATIONS_MAX, QUICK_BATCHES_MIN, WASTED_WAITS_MAX,
+};
 use crate::settings::CommitSettings;
 
 const START: Instant = Instant::from_secs(10);
@@ -525,4 +527,82 @@ fn batches_stop_waiting_if_they_are_written_all_the_same() {
     }
     idle.send(1);
     assert_eq!(idle.turn(), (1, None));
+}
+
+#[test]
+fn replicated_writes_share_the_round_after_the_one_under_way() {
+    let mut journal = journal();
+    let write_and_idle = |journal: &mut Journal| {
+        write(journal);
+        assert!(submitted_at(journal, 0).is_empty());
+        if journal.waits_for_idle() {
+            journal.close_after_commit(START);
+        }
+        submitted_at(journal, 0).len()
+    };
+    assert_eq!([(); 3].map(|()| write_and_idle(&mut journal)), [1, 0, 0]);
+    journal.durable(Sequence(1));
+    assert_eq!(submitted(&mut journal)[0].operations.len(), 2);
+
+    assert_eq!(write_and_idle(&mut journal), 0);
+    assert_eq!(journal.next_timeout(), Some(START + BEHIND_COMMIT_MAX));
+    assert_eq!(submitted_at(&mut journal, 1).len(), 1);
+}
+
+/// Journals an entry that is offered to its action.
+fn offer(journal: &mut Journal) -> Arc<SharedAppend> {
+    let append = Append {
+        action: "mqtt:a".into(),
+        order_key: 0,
+        created: UnixMillis(0),
+        rule: "r".into(),
+        output: Box::default(),
+    };
+    let entry = Arc::new(SharedAppend::new(append, Some(ShardId(3))));
+    journal.push(Operation::Append(Arc::clone(&entry)));
+    entry
+}
+
+#[test]
+fn an_entry_is_durable_without_the_store_once_a_quick_action_has_confirmed_it() {
+    let mut idle = Idle::new(false);
+    for round in 0..=QUICK_BATCHES_MIN {
+        let entry = offer(&mut idle.journal);
+        idle.journal.request_sync();
+        let is_awaited = round == QUICK_BATCHES_MIN;
+        assert_eq!(idle.turn(), (usize::from(!is_awaited), None));
+        assert_eq!(entry.confirm().awaited_by, Some(ShardId(3)));
+        idle.journal.note_confirmations(idle.now);
+        if !is_awaited {
+            idle.sync();
+        }
+    }
+    assert_eq!(idle.turn(), (0, Some(idle.journal.written().0)));
+}
+
+#[test]
+fn an_entry_that_its_action_does_not_confirm_in_time_is_synced() {
+    let mut idle = Idle::new(true);
+    let entries = [(); 2].map(|()| offer(&mut idle.journal));
+    idle.journal.request_sync();
+    assert_eq!(idle.turn(), (0, None));
+    assert!(!entries[0].confirm().needs_release);
+    idle.journal.note_confirmations(idle.now);
+    assert_eq!(idle.turn(), (0, None));
+    idle.now = idle.journal.next_timeout().unwrap();
+    assert_eq!(idle.turn(), (1, None));
+    let batch = idle.written.last().unwrap();
+    assert!(batch.urgent);
+    assert!(
+        matches!(&batch.operations[..], [Operation::Append(it)] if Arc::ptr_eq(it, &entries[1]))
+    );
+}
+
+#[test]
+fn an_offered_entry_that_nothing_waits_for_lingers_and_wakes_no_shard() {
+    let mut journal = journal();
+    let entry = offer(&mut journal);
+    assert!(submitted(&mut journal).is_empty());
+    assert_eq!(entry.confirm().awaited_by, None);
+    assert!(submitted_at(&mut journal, 100)[0].operations.is_empty());
 }
