@@ -7,9 +7,9 @@ use std::fmt::Write;
 use std::num::{NonZeroU32, NonZeroU64};
 
 use store_model::{
-    Body, DelayedKey, Due, Entry, EntryKey, Family, Flight, FlightKey, FlightStage, Home,
-    LwwTimestamp, Number, Receipt, ReceiptKey, Session, SessionKey, SessionPart, Stored,
-    Subscription, UnixMillis, Will,
+    Body, DelayedKey, Due, Entry, EntryKey, ExpirySource, Family, Flight, FlightKey, FlightStage,
+    Home, LegacyOwnership, LwwTimestamp, Number, Receipt, ReceiptKey, Session, SessionKey,
+    SessionPart, Stored, Subscription, UnixMillis, Will,
 };
 use wire_message::{Provenance, PublisherId, Qos, Serial, ShardId, TopicRef};
 use wire_mqtt::PacketId;
@@ -181,6 +181,14 @@ fn all() -> Vec<Stored<'static>> {
     all.push(Stored::Delayed(DelayedKey { due, number }, body()));
     let epoch = store_model::ClientSession::imported().legacy.epoch;
     all.push(Stored::Session(Number(262), Session { epoch, ..in_zone }));
+    let marks = LegacyOwnership::new(ExpirySource::Client, true);
+    let of_account = Session {
+        username: Some("acme"),
+        epoch: marks.epoch,
+        lane: marks.lane,
+        ..in_zone
+    };
+    all.push(Stored::Session(Number(263), of_account));
     all
 }
 
@@ -322,6 +330,24 @@ fn records_of_version_1_are_read() {
         let family = family.expect("the name of a family");
         assert_eq!(Stored::decode(family, &key, &value), Ok(sample));
     }
+}
+
+#[test]
+fn only_the_sample_with_the_mark_of_an_account_belongs_to_one() {
+    let records = VERSION_1.lines().filter_map(|line| {
+        let (key, value) = line.strip_prefix("sessions ")?.split_once(' ')?;
+        Some((unhex(key), unhex(value)))
+    });
+    let mut owners = Vec::new();
+    for (key, value) in records {
+        if let Ok(Stored::Session(number, session)) = Stored::decode(Family::Sessions, &key, &value)
+        {
+            let kind = session.kind().expect("it is no stream");
+            let owned = kind.as_client().filter(|it| it.is_of_account());
+            owners.extend(owned.map(|it| (number, it.username.clone())));
+        }
+    }
+    assert_eq!(owners, [(Number(263), Some("acme".into()))]);
 }
 
 #[test]
