@@ -232,6 +232,31 @@ mod tests {
     }
 
     #[test]
+    fn each_log_is_found_under_its_stored_file_name() {
+        let stored = [
+            ("audit.log", Log::Changes),
+            ("audit-others.log", Log::OtherChanges),
+            ("denials.log", Log::Denials),
+            ("audit-logins.log", Log::Logins),
+            ("audit-failed-logins.log", Log::FailedLogins),
+            ("audit-publishes.log", Log::Publishes),
+            ("audit-commands.log", Log::Commands),
+            ("audit-others-commands.log", Log::OtherCommands),
+            ("audit-exports.log", Log::Exports),
+            ("audit-others-exports.log", Log::OtherExports),
+        ];
+        let folder = tempfile::tempdir().unwrap();
+        let copies = folder.path().join("audit.log.copies/ab");
+        fs::create_dir_all(&copies).unwrap();
+        for (sequence, (name, log)) in (1..).zip(stored) {
+            let line = OLD_LINE.replace('{', &format!(r#"{{"node":"n0","sequence":{sequence},"#));
+            fs::write(copies.join(name), line + "\n").unwrap();
+            let store = Store::open(folder.path(), String::new());
+            assert_eq!(sequences(&store, "ab", log), [sequence], "{name}");
+        }
+    }
+
+    #[test]
     fn a_copy_has_no_duplicates_and_no_gaps_even_after_a_restart() {
         let (folder, log) = (tempfile::tempdir().unwrap(), ("ab", Log::Logins));
         let mut store = Store::open(folder.path(), String::new());

@@ -208,3 +208,31 @@ impl RestoreSchedule {
 fn warn_on_hold(what: &PendingRestore) {
     warn!(code = "restore_on_hold", %what, "A restore is on hold until it is confirmed");
 }
+
+#[cfg(test)]
+mod tests {
+    use scripts_golden::Samples;
+
+    use super::*;
+
+    #[test]
+    fn a_pending_restore_is_read_from_its_samples() {
+        let mut samples = Samples::open(env!("CARGO_MANIFEST_DIR"), "pending_restore");
+        let restore = |include_access| PendingRestore {
+            filename: "a.skein".to_owned(),
+            replace: true,
+            include_access,
+            ..PendingRestore::default()
+        };
+        let written = serde_json::to_string(&restore(true)).unwrap();
+        let current = samples.pin_text("include_access", &written);
+        let released = samples.text("0.6.0", || unreachable!("only 0.6.0 writes it"));
+        for (text, include_access) in [(current, true), (released, false)] {
+            let data_dir = tempfile::tempdir().unwrap();
+            fs::write(data_dir.path().join(".import.json"), text).unwrap();
+            fs::write(data_dir.path().join("import-replace.skein"), "").unwrap();
+            let pending = RestoreSchedule::open(data_dir.path()).pending();
+            assert_eq!(pending, Some(restore(include_access)));
+        }
+    }
+}

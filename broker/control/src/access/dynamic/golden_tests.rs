@@ -8,7 +8,11 @@ use super::*;
 
 const NOW: UnixMillis = UnixMillis(1_700_000_000_000);
 
-const USERS: [(&str, &str); 4] = [
+const USERS: [(&str, &str); 5] = [
+    (
+        "meter-9",
+        "$sha256$prefix$generated.device.imported.00000000000000000000000000000000$1c850360bdaf4e4e66077b47fc620807719fff9f7ec76cac5ae453e40de6482f",
+    ),
     (
         "meter-8",
         "$argon2id$v=19$m=19456,t=2,p=1$aW1wb3J0ZWQuZGV2aWNlhrRo69iFi0MEApW08+a0SA$1sXVgDojoQcbyEhGbK12smxgwMllHPBepuXRRHhEc+w",
@@ -47,6 +51,23 @@ fn ban(by: BannedBy) -> Ban {
     }
 }
 
+fn revocation(device: &str) -> Ban {
+    Ban {
+        who: device.into(),
+        reason: Ban::DEVICE_REVOKED.into(),
+        ..ban(BannedBy::ClientId)
+    }
+}
+
+/// The ban of a device that is revoked later.
+fn covered_ban() -> Ban {
+    Ban {
+        who: "meter-9".into(),
+        until: Some(UnixMillis(4_000_000_000_000)),
+        ..ban(BannedBy::ClientId)
+    }
+}
+
 fn rules() -> Vec<RuleList> {
     let lines = parse_rules(RULES).unwrap();
     let lists: Vec<_> = lines
@@ -72,12 +93,9 @@ fn replicated_records_match_their_samples() {
     let users = USERS.map(|(name, text)| UserChange::Set(name.into(), User::new(text).unwrap()));
     source.users.change(&users).unwrap();
     source.bans.add(BannedBy::ALL.map(ban).into(), NOW).unwrap();
-    let revocation = Ban {
-        who: "meter-7".into(),
-        reason: Ban::DEVICE_REVOKED.into(),
-        ..ban(BannedBy::ClientId)
-    };
-    source.bans.add(vec![revocation], NOW).unwrap();
+    source.bans.add(vec![covered_ban()], NOW).unwrap();
+    let revocations = ["meter-7", "meter-9"].map(revocation);
+    source.bans.add(revocations.into(), NOW).unwrap();
     source
         .rules
         .change(RulesChange::Set(rules(), OnExisting::Refuse), &|| {})
@@ -110,12 +128,17 @@ fn replicated_records_match_their_samples() {
     }
     let device = reader.users.find("meter-7").unwrap().unwrap();
     assert!(device.password.is_for_device());
-    let imported = reader.users.find("meter-8").unwrap().unwrap().password;
-    assert!(imported.is_for_device() && imported.verify(b"factory"));
+    for name in ["meter-8", "meter-9"] {
+        let imported = reader.users.find(name).unwrap().unwrap().password;
+        assert!(imported.is_for_device() && imported.verify(b"factory"));
+    }
     assert_eq!(
         reader.bans.page(0, 100, NOW).0,
         source.bans.page(0, 100, NOW).0
     );
+    let device = [(BannedBy::ClientId, "meter-9".into())];
+    assert!(reader.bans.lift_revocations(&device, NOW).unwrap());
+    assert!(reader.bans.page(0, 100, NOW).0.contains(&covered_ban()));
     for (scope, name, list) in rules() {
         assert_eq!(reader.rules.find(scope, &name).unwrap()[..], list);
     }
