@@ -34,11 +34,13 @@ macro_rules! declaration {
     (@scope $scope:ident) => { $crate::auth::RequiredScope::One($crate::auth::Scope::$scope) };
 }
 
+mod description;
 mod routes;
 mod table;
 
 use axum::http::Method;
 
+pub(crate) use self::description::Description;
 pub(crate) use self::routes::{Route, Routes, routes};
 pub(crate) use self::table::Declarations;
 use crate::auth::{RequiredScope, Role};

@@ -1,16 +1,17 @@
 //! A router that takes a handler only with its declaration.
 
+use std::collections::BTreeSet;
+
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::http::Method;
 use axum::routing::MethodRouter;
 use broker_control::BrokerHandle;
-use utoipa::openapi::OpenApi;
-use utoipa::openapi::path::{HttpMethod, Operation};
+use utoipa::openapi::path::HttpMethod;
 use utoipa_axum::PathItemExt as _;
-use utoipa_axum::router::{OpenApiRouter, UtoipaMethodRouter};
 
-use super::{Declaration, Declarations};
+use super::description::Describe;
+use super::{Declaration, Declarations, Description};
 use crate::erased::ErasedHandler;
 use crate::request::BASE;
 
@@ -19,10 +20,16 @@ macro_rules! route {
     ($($($part:ident)::+),+ $(,)?) => {{
         let mut route = $crate::operation::Route::default();
         $(
-            let schemas = &mut route.parts.0;
-            let description = utoipa_axum::routes!(@resolve_types $($part)::+ : (*schemas));
-            let declaration = utoipa_axum::routes!(@path [DECLARATION] of $($part)::+);
-            route.add(&$crate::erased::ErasedHandler::new($($part)::+), description, declaration);
+            route.add(
+                &$crate::erased::ErasedHandler::new($($part)::+),
+                &utoipa_axum::routes!(@path [path()] of $($part)::+),
+                utoipa_axum::routes!(@path [methods()] of $($part)::+),
+                utoipa_axum::routes!(@path [DECLARATION] of $($part)::+),
+                |schemas| {
+                    let (_, operation, _) = utoipa_axum::routes!(@resolve_types $($part)::+ : (*schemas));
+                    operation
+                },
+            );
         )+
         route
     }};
@@ -32,9 +39,8 @@ pub(crate) use route as routes;
 /// The operations of one path.
 #[derive(Clone, Default)]
 pub(crate) struct Route {
-    /// The schemas, the `OpenAPI` path and the handlers.
-    pub(crate) parts: UtoipaMethodRouter<BrokerHandle>,
-    declarations: Vec<(Method, Declaration)>,
+    handlers: Handlers,
+    pub(crate) operations: Vec<(Description, Declaration)>,
     /// The handler of GET.
     reader: Option<ErasedHandler<BrokerHandle>>,
 }
@@ -43,18 +49,25 @@ impl Route {
     pub(crate) fn add(
         &mut self,
         handler: &ErasedHandler<BrokerHandle>,
-        (path, operation, methods): (String, Operation, Vec<HttpMethod>),
+        path: &str,
+        methods: Vec<HttpMethod>,
         declaration: Declaration,
+        describe: Describe,
     ) {
-        let (_, paths, router) = &mut self.parts;
-        for method in &methods {
-            *router = core::mem::take(router).on(method.to_method_filter(), handler.clone());
-            self.declarations.push((http_method(method), declaration));
+        for method in methods {
+            let handlers = core::mem::take(&mut self.handlers);
+            self.handlers = handlers.on(method.to_method_filter(), handler.clone());
             if matches!(method, HttpMethod::Get) {
                 self.reader = Some(handler.clone());
             }
+            let description = Description {
+                path: path.to_owned(),
+                method,
+                describe,
+                adapt: |_| (),
+            };
+            self.operations.push((description, declaration));
         }
-        paths.add_path_operation(path, methods, operation);
     }
 
     /// Replaces the size limit of a request body.
@@ -64,7 +77,7 @@ impl Route {
 
     /// Changes the handlers, for example to add a layer.
     pub(crate) fn map(mut self, change: impl FnOnce(Handlers) -> Handlers) -> Self {
-        self.parts.2 = change(self.parts.2);
+        self.handlers = change(self.handlers);
         self
     }
 }
@@ -73,29 +86,34 @@ type Handlers = MethodRouter<BrokerHandle>;
 
 /// Routes below `/api/v5`, with their descriptions and declarations.
 pub(crate) struct Routes {
-    router: OpenApiRouter<BrokerHandle>,
+    router: Router<BrokerHandle>,
+    descriptions: Vec<Description>,
     declarations: Declarations,
 }
 
 impl Routes {
     pub(crate) fn new() -> Self {
         Self {
-            router: OpenApiRouter::new(),
+            router: Router::new(),
+            descriptions: Vec::new(),
             declarations: Declarations::default(),
         }
     }
 
     pub(crate) fn routes(mut self, route: Route) -> Self {
-        for path in route.parts.1.paths.keys() {
-            for (method, declaration) in &route.declarations {
-                self.declare(method.clone(), path, *declaration);
+        let paths: BTreeSet<_> = route.operations.iter().map(|(it, _)| &it.path).collect();
+        for path in paths {
+            for (description, declaration) in &route.operations {
+                self.declare(description.method(), path, *declaration);
             }
             if let Some(reader) = route.reader.clone() {
                 self.declarations
                     .add_reader(format!("{BASE}{path}"), reader);
             }
+            self.router = self.router.route(path, route.handlers.clone());
         }
-        self.router = self.router.routes(route.parts);
+        let descriptions = route.operations.into_iter().map(|(it, _)| it);
+        self.descriptions.extend(descriptions);
         self
     }
 
@@ -115,30 +133,17 @@ impl Routes {
 
     pub(crate) fn merge(mut self, other: Self) -> Self {
         self.router = self.router.merge(other.router);
+        self.descriptions.splice(..0, other.descriptions);
         self.declarations.merge(other.declarations);
         self
     }
 
-    pub(crate) fn into_parts(self) -> (Router<BrokerHandle>, OpenApi, Declarations) {
-        let (router, description) = self.router.split_for_parts();
-        (router, description, self.declarations)
+    pub(crate) fn into_parts(self) -> (Router<BrokerHandle>, Vec<Description>, Declarations) {
+        (self.router, self.descriptions, self.declarations)
     }
 
     fn declare(&mut self, method: Method, path: &str, declaration: Declaration) {
         let path = format!("{BASE}{path}");
         self.declarations.add(method, &path, declaration);
-    }
-}
-
-const fn http_method(method: &HttpMethod) -> Method {
-    match method {
-        HttpMethod::Get => Method::GET,
-        HttpMethod::Post => Method::POST,
-        HttpMethod::Put => Method::PUT,
-        HttpMethod::Delete => Method::DELETE,
-        HttpMethod::Options => Method::OPTIONS,
-        HttpMethod::Head => Method::HEAD,
-        HttpMethod::Patch => Method::PATCH,
-        HttpMethod::Trace => Method::TRACE,
     }
 }

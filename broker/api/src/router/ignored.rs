@@ -3,7 +3,7 @@
 //! Most routes refuse them. The others must go on accepting what released scripts send.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::extract::{MatchedPath, Query, Request, State};
 use axum::http::HeaderValue;
@@ -11,10 +11,9 @@ use axum::middleware::Next;
 use axum::response::Response;
 use broker_control::FromNode;
 use tracing::warn;
-use utoipa::openapi::Paths;
 
 use crate::auth::Caller;
-use crate::operation::Declaration;
+use crate::operation::{Declaration, Description};
 use crate::request::BASE;
 
 const HEADER: &str = "skein-ignored-parameters";
@@ -27,27 +26,24 @@ const NAMES_BYTES_MAX: usize = 256;
 
 /// The query parameters of each operation, by method and route.
 #[derive(Clone)]
-pub(super) struct KnownParameters(Arc<BTreeMap<String, Vec<String>>>);
+pub(super) struct KnownParameters(Arc<BTreeMap<String, Parameters>>);
+
+/// The names of an operation's query parameters, read from its description when a request first has a query.
+struct Parameters {
+    description: Description,
+    names: OnceLock<Vec<String>>,
+}
 
 impl KnownParameters {
-    /// Reads them from the paths of the `OpenAPI` document.
-    pub(super) fn of(paths: &Paths) -> Self {
-        let mut known = BTreeMap::new();
-        let paths = serde_json::to_value(paths).unwrap_or_default();
-        let paths = paths.as_object().into_iter().flatten();
-        for (path, methods) in paths.filter(|(path, _)| *path != GATEWAY_COMMAND) {
-            for (method, operation) in methods.as_object().into_iter().flatten() {
-                let parameters = operation["parameters"].as_array().into_iter().flatten();
-                let names = parameters
-                    .filter(|it| it["in"] == "query")
-                    .filter_map(|it| it["name"].as_str().map(str::to_owned));
-                known.insert(
-                    format!("{} {BASE}{path}", method.to_uppercase()),
-                    names.collect(),
-                );
-            }
-        }
-        Self(Arc::new(known))
+    pub(super) fn of(descriptions: Vec<Description>) -> Self {
+        let descriptions = descriptions.into_iter();
+        let checked = descriptions.filter(|it| it.path != GATEWAY_COMMAND);
+        let known = checked.map(|description| {
+            let operation = format!("{} {BASE}{}", description.method(), description.path);
+            let names = OnceLock::new();
+            (operation, Parameters { description, names })
+        });
+        Self(Arc::new(known.collect()))
     }
 
     /// The operation and its unknown parameters in printable ASCII, if an authenticated request has any.
@@ -59,7 +55,8 @@ impl KnownParameters {
         }
         let route = extensions.get::<MatchedPath>()?.as_str();
         let operation = format!("{} {route}", request.method());
-        let known = self.0.get(&operation)?;
+        let Parameters { description, names } = self.0.get(&operation)?;
+        let known = names.get_or_init(|| description.query_parameters());
         let Query(mut given) =
             Query::<BTreeMap<String, String>>::try_from_uri(request.uri()).ok()?;
         let declaration = extensions.get::<Declaration>();
