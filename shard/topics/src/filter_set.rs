@@ -18,7 +18,7 @@ pub struct FilterSet {
 impl Default for FilterSet {
     fn default() -> Self {
         Self {
-            index: Index::new(SEED),
+            index: Index::uncached(SEED),
             has_dollar_topics: false,
         }
     }

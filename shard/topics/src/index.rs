@@ -10,7 +10,9 @@ use self::local::Local;
 use crate::filters::Filters;
 use crate::pool::Pool;
 use crate::versions::Versions;
-use crate::{FilterId, Group, GroupId, Member, SessionIndex, Subscriber, Subscription, TopicKey};
+use crate::{
+    BUCKETS, FilterId, Group, GroupId, Member, SessionIndex, Subscriber, Subscription, TopicKey,
+};
 
 /// A 4-byte subscription handle, valid until the session unsubscribes.
 ///
@@ -98,12 +100,22 @@ impl Index {
     /// An index without subscriptions.
     #[must_use]
     pub fn new(seed: Seed) -> Self {
+        Self::with_versions(seed, Versions::new(seed, BUCKETS))
+    }
+
+    /// An index without the 256 KiB of version counters. It must not be passed to a [`crate::RouteCache`], which needs them.
+    #[must_use]
+    pub fn uncached(seed: Seed) -> Self {
+        Self::with_versions(seed, Versions::new(seed, 0))
+    }
+
+    fn with_versions(seed: Seed, versions: Versions) -> Self {
         Self {
             seed,
             filters: Filters::new(seed),
             groups: Pool::new(),
             groups_by_hash: BTreeMap::new(),
-            versions: Versions::new(seed),
+            versions,
         }
     }
 

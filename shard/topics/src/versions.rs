@@ -2,7 +2,7 @@
 
 use wire_message::{FilterRef, Seed};
 
-use crate::{BUCKETS, Bucket, DEPTH_MAX, DepthSet, FilterKey, filter_key};
+use crate::{Bucket, DEPTH_MAX, DepthSet, FilterKey, filter_key};
 
 /// How many filters have their key at each prefix depth.
 #[derive(Debug)]
@@ -45,6 +45,7 @@ impl DepthCounts {
 #[derive(Debug)]
 pub(crate) struct Versions {
     seed: Seed,
+    /// One for each bucket; none if no matches are cached.
     counters: Box<[u32]>,
     depths: DepthCounts,
     /// Counts changes of the depths in use and of the filters that start with a wildcard.
@@ -52,10 +53,10 @@ pub(crate) struct Versions {
 }
 
 impl Versions {
-    pub(crate) fn new(seed: Seed) -> Self {
+    pub(crate) fn new(seed: Seed, buckets: usize) -> Self {
         Self {
             seed,
-            counters: vec![0; BUCKETS].into(),
+            counters: vec![0; buckets].into(),
             depths: DepthCounts::new(),
             global: 0,
         }
@@ -86,8 +87,9 @@ impl Versions {
         match filter_key(filter, self.seed) {
             FilterKey::Everywhere => self.global = self.global.wrapping_add(1),
             FilterKey::Exact(bucket) | FilterKey::Prefix(bucket, _) => {
-                let counter = &mut self.counters[bucket.index()];
-                *counter = counter.wrapping_add(1);
+                if let Some(counter) = self.counters.get_mut(bucket.index()) {
+                    *counter = counter.wrapping_add(1);
+                }
             }
         }
     }

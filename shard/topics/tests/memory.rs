@@ -127,6 +127,19 @@ fn one_more_subscriber_of_a_filter_costs_at_most_16_bytes() {
 }
 
 #[test]
+fn an_uncached_index_with_one_filter_costs_at_most_16_kib() {
+    let mut kept = None;
+    let bytes = held(|| {
+        let index = kept.insert(Index::uncached(SEED));
+        index.subscribe(target("jobs/#"), SessionIndex(0), Subscription::default());
+    });
+    assert!(bytes <= 16.0 * 1024.0, "{bytes} bytes");
+    let (index, mut matches) = (kept.expect("it was built"), Vec::new());
+    index.lookup(key("jobs/7"), &mut matches);
+    assert_eq!(matches.len(), 1);
+}
+
+#[test]
 fn the_cache_counts_its_memory_and_a_hit_allocates_nothing() {
     let mut index = Index::new(SEED);
     let filters = ["t/#", "t/+", "+/7"];

@@ -31,7 +31,7 @@ impl Matches {
     pub(super) fn new(seed: Seed) -> Self {
         Self {
             seed,
-            index: Index::new(seed),
+            index: Index::uncached(seed),
             readers: Slab::new(),
             scratch: Vec::new(),
         }

@@ -50,7 +50,7 @@ impl Filters {
 
     /// Adds a filter with its cursor at the start, unless it is known. The first call's `seed` is used for hashing.
     pub(super) fn insert(&mut self, filter: TopicFilter, seed: Seed) -> FilterKey {
-        let new = || Box::new((Index::new(seed), seed));
+        let new = || Box::new((Index::uncached(seed), seed));
         let (index, _) = &mut **self.index.get_or_insert_with(new);
         let target = FilterTarget::Plain(filter.as_ref());
         let subscribed = index.subscribe(target, OWNER, Subscription::default());
