@@ -47,7 +47,6 @@ use tracing::Level;
 use crate::logging::Console;
 
 fn main() {
-    allocator::use_small_pages();
     abort_on_panic();
     // The broker starts these commands itself, so help and completions do not list them.
     let result = if std::env::args_os().skip(1).eq(["jq-worker"]) {
