@@ -91,7 +91,10 @@ def test_an_installed_broker_gets_its_first_user(broker, paste):
 
 
 def test_the_pages_on_users_rules_and_certificates_work_in_order(broker, paste):
-    for heading, index in [("Users", 0), ("Users", 1), ("ACL rules", 0)]:
+    users, acl = re.findall(r"^```hocon\n(.*?)^```$", SECURITY.read_text(), re.DOTALL | re.MULTILINE)
+    for heading, index, settings in [("Users", 0, users), ("Users", 1, ""), ("ACL rules", 0, acl)]:
+        broker.text += settings
+        broker.config_file()
         paste(block(heading, SECURITY, index).replace("mosquitto_pub ", f"mosquitto_pub -p {broker.port} "))
     page, port = PAGE.with_name("device-certificates.md"), free_port()
     (broker.folder / "certs").symlink_to(transports.certificates())
