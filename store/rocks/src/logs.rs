@@ -11,8 +11,11 @@ use store_model::{Family, MetaKey, format_bytes};
 use crate::limits::{LOG_CHUNK_TIME_MAX, LOGS_KEPT, WAL_PREALLOCATED_BYTES};
 use crate::{Database, WriteSync};
 
-/// Bytes written at a time.
+/// Bytes written between two syncs.
 const CHUNK: usize = 1 << 20;
+
+/// Bytes of one write batch. Several buffers grow to this size, and the allocators keep them.
+const BATCH: usize = 32 << 10;
 
 /// Chunks per WAL file.
 const CHUNKS: usize = WAL_PREALLOCATED_BYTES / CHUNK;
@@ -58,13 +61,20 @@ impl Database {
     /// Appends padding to the WAL. The `last` chunk retires the file.
     fn write_chunk(&self, last: bool) -> Result<(), Error> {
         let family = self.family(Family::Meta);
-        let mut batch = WriteBatch::default();
-        // Log data goes only to the WAL. These bytes are not a valid record, so recovery of the recycled file stops
-        // at them.
-        batch.put_log_data(vec![0xff; CHUNK]);
-        // A WAL file is retired by a flush, which needs at least one real write.
-        batch.put_cf(family, MetaKey::Format.as_bytes(), format_bytes());
-        self.write_batch(batch, WriteSync::Now)?;
+        // These bytes are not a valid record, so recovery of the recycled file stops at them.
+        let padding = vec![0xff; BATCH];
+        for left in (0..CHUNK / BATCH).rev() {
+            let mut batch = WriteBatch::default();
+            // Log data goes only to the WAL.
+            batch.put_log_data(&padding);
+            // A WAL file is retired by a flush, which needs at least one real write.
+            batch.put_cf(family, MetaKey::Format.as_bytes(), format_bytes());
+            let sync = match left {
+                0 => WriteSync::Now,
+                _ => WriteSync::Later,
+            };
+            self.write_batch(batch, sync)?;
+        }
         if last {
             // Flush in the background, so that incoming batches are not delayed.
             let mut options = FlushOptions::default();
