@@ -108,6 +108,8 @@ fn run_loaded(
         let control =
             control.spawn_scoped(scope, || control_thread(loaded, file, cores, log_levels));
         let control = control.context("start the control thread")?;
+        // This thread allocates no more, so mimalloc would keep the pages that parsing has freed.
+        mimalloc::collect(true);
         control.join().unwrap_or_else(|panic| resume_unwind(panic))
     });
     let log = logging::config().unwrap_or_else(|| config.log.clone());

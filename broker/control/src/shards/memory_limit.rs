@@ -39,6 +39,9 @@ const DEDUCTION_PERCENT: u64 = 110;
 const LIMIT_INTERVAL: Duration = Duration::from_secs(10);
 const LIMIT_GROWTH_BYTES: u64 = 16 << 20;
 
+/// Without memory pressure, freed pages are returned to the kernel this often.
+const COLLECT_INTERVAL: Duration = Duration::from_secs(5);
+
 /// The memory that the process may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoryBudget {
@@ -168,6 +171,7 @@ pub(crate) async fn watch(
         resident: process::anonymous_bytes(),
     };
     let (mut pressure, mut reusable) = (MemoryPressure::Normal, Reusable::default());
+    let mut collected_at = Instant::now();
     loop {
         let (used, sockets) = (process::anonymous_bytes(), process::sockets(&shards));
         let host_bytes = host.current(used);
@@ -197,9 +201,13 @@ pub(crate) async fn watch(
             }
             pressure = next;
         }
-        if pressure > MemoryPressure::Normal || reusable.meter.is_some() {
-            // mimalloc returns freed memory to the kernel only while it is allocating, which a broker that refuses everything is not.
+        if pressure > MemoryPressure::Normal
+            || reusable.meter.is_some()
+            || collected_at.elapsed() >= COLLECT_INTERVAL
+        {
+            // mimalloc returns freed memory to the kernel only while it is allocating, which an idle or refusing broker is not.
             mimalloc::collect(pressure > MemoryPressure::Normal);
+            collected_at = Instant::now();
         }
         let headroom = resident.headroom().min(total.headroom());
         let interval_ms = (headroom / GROWTH_BYTES_PER_MS).clamp(INTERVAL_MS.0, INTERVAL_MS.1);

@@ -50,6 +50,18 @@ def test_a_full_broker_updates_retained_messages_and_reopens_after_deletions(bro
     assert count > 100
 
 
+@pytest.mark.config({"store.enabled": False})
+def test_an_idle_broker_returns_freed_memory(broker):
+    client, topics = broker.client("p"), [f"r/{number}" for number in range(400)]
+    for topic in topics:
+        client.publish(topic, b"s" * 200_000, 1, True)
+    full = memory(broker, "RssAnon")
+    for topic in topics:
+        client.publish(topic, b"", 1, True)
+    # No request is made meanwhile, because allocating would return the memory too.
+    until(lambda: memory(broker, "RssAnon") < full - 60 * MB, "the memory is returned", 30, pause=0.2)
+
+
 def test_the_budget_follows_a_cgroup_limit_that_changes(idle, tmp_path):
     require_mount_namespaces()
     if "0::" not in Path("/proc/self/cgroup").read_text():
