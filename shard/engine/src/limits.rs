@@ -79,6 +79,10 @@ pub(crate) const AWAITED_ENTRIES_MAX: usize = 256;
 /// Batches in a row whose consumers must have been quicker than the sync before a batch waits for them.
 pub(crate) const QUICK_BATCHES_MIN: u8 = 8;
 
+/// Quick batches that count as credit, of which a late one costs [`QUICK_BATCHES_MIN`]. Full: further ones do not count, so
+/// consumers that become slow delay at most four batches.
+pub(crate) const QUICK_BATCHES_MAX: u8 = 32;
+
 /// Batches in a row that have waited for their consumers, and are written all the same. At the limit, batches stop waiting.
 pub(crate) const WASTED_WAITS_MAX: u8 = 3;
 

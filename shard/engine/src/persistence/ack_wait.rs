@@ -7,7 +7,7 @@ use std::sync::Arc;
 use store_model::{Batch, EntryPlace, Number, Operation, Queued, Sequence, SharedAppend};
 use wire_message::{Instant, Qos};
 
-use crate::limits::{AWAITED_ENTRIES_MAX, QUICK_BATCHES_MIN, WASTED_WAITS_MAX};
+use crate::limits::{AWAITED_ENTRIES_MAX, QUICK_BATCHES_MAX, QUICK_BATCHES_MIN, WASTED_WAITS_MAX};
 
 /// The batches that wait for acknowledgements, and whether waiting has been quicker than a sync.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(super) struct AckWait {
     waiting: VecDeque<Unacknowledged>,
     /// A submitted batch that shows whether waiting would have helped.
     sample: Option<(Sequence, Unacknowledged)>,
-    /// How many samples in a row were acknowledged within the limit, and before they were durable.
+    /// The credit of the batches that were acknowledged within the limit, and sooner than a sync.
     quick_batches: u8,
     /// How many acknowledged batches in a row had something else to write.
     wasted_waits: u8,
@@ -109,7 +109,19 @@ impl AckWait {
         self.wasted_waits = if is_empty { 0 } else { self.wasted_waits + 1 };
         if self.wasted_waits == WASTED_WAITS_MAX {
             self.give_up();
+        } else if is_empty {
+            self.note_quick();
         }
+    }
+
+    fn note_quick(&mut self) {
+        self.quick_batches = QUICK_BATCHES_MAX.min(self.quick_batches + 1);
+    }
+
+    /// Ends all waits because a consumer is late. Later batches still wait if that is rare.
+    pub(super) fn note_late(&mut self) {
+        self.release();
+        self.quick_batches = self.quick_batches.saturating_sub(QUICK_BATCHES_MIN);
     }
 
     /// Ends all waits.
@@ -138,9 +150,9 @@ impl AckWait {
         let took = now.since(sample.since).min(self.limit);
         self.sync_time = (self.sync_time * 3 + took) / 4;
         if sample.is_empty() {
-            self.quick_batches = self.quick_batches.saturating_add(1);
+            self.note_quick();
         } else {
-            self.give_up();
+            self.note_late();
         }
     }
 }

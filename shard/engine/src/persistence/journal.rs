@@ -400,7 +400,7 @@ impl Journal {
             }
         }
         if self.ack_wait.due().is_some_and(|due| due <= now) {
-            self.ack_wait.give_up();
+            self.ack_wait.note_late();
             return false;
         }
         let new = self.batches.len() - self.ack_wait.len();

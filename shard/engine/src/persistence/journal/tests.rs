@@ -9,7 +9,8 @@ use wire_mqtt::PacketId;
 
 use super::*;
 use crate::limits::{
-    BEHIND_COMMIT_MAX, OPEN_BATCH_OPERATIONS_MAX, QUICK_BATCHES_MIN, WASTED_WAITS_MAX,
+    BEHIND_COMMIT_MAX, OPEN_BATCH_OPERATIONS_MAX, QUICK_BATCHES_MAX, QUICK_BATCHES_MIN,
+    WASTED_WAITS_MAX,
 };
 use crate::settings::CommitSettings;
 
@@ -472,6 +473,25 @@ fn a_wait_lasts_no_longer_than_a_sync_and_is_not_repeated() {
                 [Operation::Enqueue(_), Operation::Remove(_)]
             )
     );
+    idle.send(1);
+    assert_eq!(idle.turn(), (1, None));
+}
+
+#[test]
+fn one_late_consumer_ends_no_long_series_of_waits_but_four_do() {
+    let mut idle = Idle::new(true);
+    for _ in 0..2 * QUICK_BATCHES_MAX {
+        let number = idle.send(1);
+        assert_eq!(idle.turn(), (0, None));
+        assert!(idle.journal.acknowledge(place(1, number), idle.now));
+        assert!(idle.turn().1.is_some());
+    }
+    for _ in 0..4 {
+        idle.send(1);
+        assert_eq!(idle.turn(), (0, None));
+        idle.now = idle.journal.next_timeout().unwrap();
+        assert_eq!(idle.turn(), (1, None));
+    }
     idle.send(1);
     assert_eq!(idle.turn(), (1, None));
 }
