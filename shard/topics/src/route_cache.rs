@@ -222,6 +222,18 @@ impl RouteCache {
         })
     }
 
+    /// Like [`Self::current_local`] for a topic that is unlikely to come again. It bypasses the cache.
+    #[inline(never)]
+    pub fn match_once<'a>(&'a mut self, topic: &'a [u8], index: &Index) -> Option<Local<'a>> {
+        let key = checked(topic, self.seed.hash(topic))?;
+        self.match_uncached(key, index);
+        Some(Local {
+            topic: key.topic(),
+            hash: key.hash(),
+            matches: &self.uncached.1,
+        })
+    }
+
     /// Whether the topic's route is cached and valid.
     pub fn has_route(
         &mut self,

@@ -194,6 +194,17 @@ pub(crate) struct Recipients {
     pub(crate) offsets: Vec<u32>,
 }
 
+impl Recipients {
+    /// Room for the picks of a usual run, which would otherwise be moved twice as they grow.
+    pub(crate) fn boxed() -> Box<Self> {
+        Box::new(Self {
+            picks: Vec::with_capacity(16),
+            offsets: Vec::with_capacity(16),
+            ..Self::default()
+        })
+    }
+}
+
 impl PublishBatch {
     /// Borrows the batch.
     pub(crate) fn borrowed(&self) -> PublishBatchRef<'_> {

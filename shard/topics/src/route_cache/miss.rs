@@ -24,10 +24,13 @@ impl RouteCache {
         }
         let here = interest.shard();
         let admission = admission(qos);
-        let may_speculate = qos == Qos::AtMostOnce && found.is_none() && !versions.is_alone();
-        let only = may_speculate
+        // An acknowledgement needs the exact route. The local index has it, unless a cluster keeps filters without sessions.
+        let may_speculate = qos == Qos::AtMostOnce;
+        let may_skip_owners = (may_speculate || !versions.is_in_cluster()) && !versions.is_alone();
+        let only = (may_skip_owners && found.is_none())
             .then(|| self.only_shard(key, versions, interest))
-            .flatten();
+            .flatten()
+            .filter(|shard| may_speculate || *shard == here);
         let only = only.filter(|_| !self.entries.admits(key.hash(), admission));
         let mut position = None;
         match only {

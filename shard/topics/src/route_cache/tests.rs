@@ -200,17 +200,15 @@ impl World {
 
     /// Publishes as the fast path does, if no other shard must be asked.
     fn guess(&mut self, shard: usize, topic: &str) {
+        let qos = [Qos::AtMostOnce, Qos::AtLeastOnce][self.model.len() % 2];
         let Shard {
             index,
             interest,
             cache,
         } = &mut self.shards[shard];
         let tables = (&*self.versions, &*interest, &*index);
-        let Some(current) = cache.current(
-            topic.as_bytes(),
-            tables,
-            (Qos::AtMostOnce, |_: TopicRef<'_>| true),
-        ) else {
+        let Some(current) = cache.current(topic.as_bytes(), tables, (qos, |_: TopicRef<'_>| true))
+        else {
             return;
         };
         let (route, is_speculative) = (current.route.clone(), current.is_speculative);
@@ -220,6 +218,18 @@ impl World {
         }
         let (shards, _, groups) = self.expected(topic);
         if is_speculative {
+            assert_eq!(
+                qos,
+                Qos::AtMostOnce,
+                "an acknowledgement needs the exact route"
+            );
+            let Shard { index, cache, .. } = &mut self.shards[shard];
+            let local = cache
+                .match_once(topic.as_bytes(), index)
+                .unwrap()
+                .matches
+                .to_vec();
+            self.check_local(shard, topic, &local);
             assert!(
                 groups.is_empty() && (shards.is_empty() || shards == route.shards),
                 "{topic}"

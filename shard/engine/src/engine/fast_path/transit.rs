@@ -25,7 +25,7 @@ impl Engine {
         let mut unmatched = 0;
         while let Some((publish, packet)) = packets.parse(done) {
             if let Some((size, dropped)) =
-                self.packet_forwarded(packets, done, (packet, &publish), out)
+                self.packet_forwarded((packets, is_speculative), done, (packet, &publish), out)
             {
                 done += size;
                 if dropped > 0 {
@@ -52,7 +52,7 @@ impl Engine {
     /// a broadcast or a catch-up is involved, or an expiry interval may have to be reduced.
     fn packet_forwarded(
         &mut self,
-        packets: &PublishBatchRef<'_>,
+        (packets, is_speculative): (&PublishBatchRef<'_>, bool),
         at: usize,
         (packet, publish): (&[u8], &RawPublish<'_>),
         out: &mut Outputs,
@@ -64,7 +64,12 @@ impl Engine {
             return None;
         }
         let (routes, index) = self.router.routes_mut();
-        let local = routes.current_local(publish.topic, publish.qos, index)?;
+        // The sender speculates only on a topic that its own cache has not admitted.
+        let local = if is_speculative && publish.qos == Qos::AtMostOnce {
+            routes.match_once(publish.topic, index)?
+        } else {
+            routes.current_local(publish.topic, publish.qos, index)?
+        };
         if self.broadcasts.affect(local.matches, index) {
             return None;
         }

@@ -4,7 +4,7 @@ use wire_message::{Qos, ShardId, ShardSet};
 
 use super::{Ring, Rings};
 use crate::interface::{
-    BatchOrigin, GroupPick, Output, Outputs, PublishBatch, QOS_BITS, RingMessage,
+    BatchOrigin, GroupPick, Output, Outputs, PublishBatch, QOS_BITS, Recipients, RingMessage,
 };
 use crate::limits::PACKETS_BYTES_MAX;
 use crate::persistence::Watermarks;
@@ -69,7 +69,7 @@ impl Rings {
     ) -> u64 {
         self.collect(core::iter::once(to), origin, packet, out);
         let ring = &mut self.peers[to.index()];
-        let recipients = ring.recipients.get_or_insert_default();
+        let recipients = ring.recipients.get_or_insert_with(Recipients::boxed);
         recipients.plain = plain;
         recipients.stored |= stored;
         for pick in picks {
