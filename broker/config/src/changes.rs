@@ -1,7 +1,6 @@
 //! Run-time changes. They override the file, and the environment overrides them.
 
 use core::fmt;
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
@@ -60,6 +59,10 @@ pub fn is_node_key(key: &str) -> bool {
 /// Whether a key is about dashboard users or API keys, and nothing else.
 #[must_use]
 pub fn is_account_key(key: &str) -> bool {
+    // Normalizing allocates, and most stored keys are those of rules.
+    if key.starts_with("rule_engine.") {
+        return false;
+    }
     let key = Changes::key(key).unwrap_or_default();
     is_at_or_below(&key, "api.keys") || is_at_or_below(&key, "dashboard.users")
 }
@@ -278,24 +281,24 @@ pub fn is_at_or_below(key: &str, of: &str) -> bool {
 /// As JSON, for [`Changes::parse`].
 impl fmt::Display for Changes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let objects = self.0.iter().map(|(key, change)| {
-            let scope: Option<Cow<'_, str>> = match change.scope {
-                Scope::Inherited => None,
-                Scope::Node => Some("node".into()),
-                Scope::Cluster(lineage) => Some(format!("cluster:{lineage:x}").into()),
-            };
-            let mut object = BTreeMap::new();
-            object.insert("at", Cow::Borrowed(change.at.as_str()));
-            object.insert("by", Cow::Borrowed(change.by.as_str()));
-            object.insert("value", Cow::Borrowed(change.value.as_str()));
-            if let Some(scope) = scope {
-                object.insert("scope", scope);
+        let quoted = |text: &str| serde_json::to_string(text).map_err(|_| fmt::Error);
+        let mut separator = "";
+        f.write_str("{")?;
+        for (key, change) in &self.0 {
+            let (key, at, by) = (quoted(key)?, quoted(&change.at)?, quoted(&change.by)?);
+            write!(
+                f,
+                "{separator}\n  {key}: {{\n    \"at\": {at},\n    \"by\": {by},\n"
+            )?;
+            match change.scope {
+                Scope::Inherited => {}
+                Scope::Node => writeln!(f, r#"    "scope": "node","#)?,
+                Scope::Cluster(lineage) => writeln!(f, r#"    "scope": "cluster:{lineage:x}","#)?,
             }
-            (key, object)
-        });
-        let all: BTreeMap<_, _> = objects.collect();
-        let text = serde_json::to_string_pretty(&all).map_err(|_| fmt::Error)?;
-        writeln!(f, "{text}")
+            write!(f, "    \"value\": {}\n  }}", quoted(&change.value)?)?;
+            separator = ",";
+        }
+        f.write_str(if self.0.is_empty() { "}\n" } else { "\n}\n" })
     }
 }
 
@@ -421,6 +424,13 @@ mod tests {
         let stored = serde_json::json!({"a.b": {"value": "\"10/s\"", "by": "ada", "at": "now", "scope": "node"}});
         assert_eq!(changes.to_string(), format!("{stored:#}\n"));
         assert_eq!(Changes::parse(&changes.to_string()), Some(changes));
+        assert_eq!(Changes::default().to_string(), "{}\n");
+        let stored = serde_json::json!({
+            "a.\"b.c\"": {"at": "now", "by": "a\nda", "scope": "cluster:1f", "value": "1"},
+            "d": {"at": "", "by": "", "value": "{}"},
+        });
+        let text = format!("{stored:#}\n");
+        assert_eq!(Changes::parse(&text).map(|it| it.to_string()), Some(text));
         for text in ["", "[]", "{\"a\": 1}", "{\"a\": {\"value\": \"1\"}}"] {
             assert_eq!(Changes::parse(text), None, "{text}");
         }

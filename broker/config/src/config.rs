@@ -287,7 +287,7 @@ fn read_all(
     ZonesConfig::inherit_globals(&mut tree);
     tls::imply_switches(&mut tree);
     let access_lists = AccessLists::of(&tree);
-    let mut decoder = Decoder::new(keys());
+    let mut decoder = Decoder::new(keys);
     let fields = decoder.fields(Some(tree));
     let mut config = Config::read(fields, &mut decoder);
     config.gather_listeners();

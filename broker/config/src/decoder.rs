@@ -1,5 +1,6 @@
 //! State for decoding the tree into typed sections.
 
+use core::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use crate::check::segment;
@@ -14,18 +15,18 @@ use crate::{Effective, Finding, Key, Origin, REDACTED, removed};
 /// The current key path, and the effective values and errors collected so far.
 pub(crate) struct Decoder {
     path: Vec<String>,
-    known: Vec<Key>,
+    known: LazyCell<Vec<Key>>,
     pub(crate) findings: Vec<Finding>,
     pub(crate) values: Vec<Effective>,
     pub(crate) warnings: Vec<Finding>,
 }
 
 impl Decoder {
-    /// Starts at the root; `known` are all declared keys.
-    pub(crate) fn new(known: Vec<Key>) -> Self {
+    /// Starts at the root; `known` lists all declared keys, which only the error about an unknown one needs.
+    pub(crate) fn new(known: fn() -> Vec<Key>) -> Self {
         Self {
             path: Vec::new(),
-            known,
+            known: LazyCell::new(known),
             findings: Vec::new(),
             values: Vec::new(),
             warnings: Vec::new(),

@@ -28,7 +28,7 @@ impl Effective {
         };
         let nodes = changes
             .filter_map(|(key, text)| wrap(segments(key)?, parse_value(text, &origin).ok()?).ok());
-        let mut decoder = Decoder::new(Vec::new());
+        let mut decoder = Decoder::new(Vec::new);
         let fields = decoder.fields(merged(nodes.map(Ok)).ok());
         Config::read(fields, &mut decoder);
         decoder.values.retain(|value| value.origin == origin);

@@ -103,6 +103,9 @@ const KEPT_MQTT_KEYS: [&str; 19] = [
 /// Whether connected clients are not affected by a change of this key until they reconnect.
 #[must_use]
 pub fn is_for_new_connections(path: &str) -> bool {
+    if path.starts_with("rule_engine.") {
+        return false;
+    }
     let names: Vec<_> = path.split(['.', '[']).collect();
     let is_rate = |name: &str| {
         !name.starts_with("max_conn") && (name.ends_with("_rate") || name.ends_with("_burst"))
@@ -130,6 +133,8 @@ pub fn is_for_new_connections(path: &str) -> bool {
 
 fn is_applied_on_reload(path: &str) -> bool {
     let sections = [
+        // First, because there may be thousands.
+        "rule_engine.rules.",
         "alarms.",
         "auto_subscribe.",
         "broker.",
@@ -158,7 +163,6 @@ fn is_applied_on_reload(path: &str) -> bool {
         "slow_subs.",
         "cluster.seeds",
         "cluster.tls.",
-        "rule_engine.rules.",
         "rule_engine.ignore_sys_message",
         "rule_engine.max_dead_letter_bytes",
         "rule_engine.dead_letter_ttl",

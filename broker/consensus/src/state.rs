@@ -119,16 +119,23 @@ impl State {
     /// The proposal that makes `values` the next version.
     #[must_use]
     pub fn propose(&self, revision: Revision, values: &Values) -> Proposal {
-        let keys = self.values.keys().chain(values.keys());
-        let changed = keys.filter(|key| self.values.get(*key) != values.get(*key));
+        // One pass over both ordered maps.
+        let (mut diff, mut new) = (Diff::new(), values.iter().peekable());
+        let set = |(key, entry): (&String, &Entry)| (key.clone(), Some(entry.clone()));
+        for (key, old) in &self.values {
+            diff.extend(core::iter::from_fn(|| new.next_if(|it| it.0 < key)).map(set));
+            let entry = new.next_if(|it| it.0 == key).map(|it| it.1);
+            if entry != Some(old) {
+                diff.insert(key.clone(), entry.cloned());
+            }
+        }
+        diff.extend(new.map(set));
         Proposal {
             revision: Revision {
                 version: self.version + 1,
                 ..revision
             },
-            diff: changed
-                .map(|key| (key.clone(), values.get(key).cloned()))
-                .collect(),
+            diff,
         }
     }
 

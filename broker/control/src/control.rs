@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock, Mutex, OnceLock, RwLock};
 
 use axum::Router;
 use broker_access::Policy;
-use broker_config::{Effective, Override};
+use broker_config::{Changes, Effective, Override, Scope};
 use broker_consensus::{TICK, next_tick};
 use shard_engine::{AdminQuery, Discard, Discards, Settings, SlowSettings};
 use shard_runtime::{BoundListener, ClusterPorts, SharedTls, StoreHandle};
@@ -228,6 +228,16 @@ impl Control {
     /// Records the effective configuration values.
     pub fn set_config(&self, values: Vec<Effective>) {
         *write_locked(&self.shared.config) = values.into();
+    }
+
+    /// Records the run-time changes that apply to this node alone, and so may hide those of its cluster.
+    pub fn set_own_changes(&self, own: &Changes) {
+        let own = own
+            .0
+            .iter()
+            .filter(|(_, it)| !matches!(it.scope, Scope::Cluster(_)));
+        let scopes = own.map(|(key, it)| (key.clone(), it.scope));
+        *write_locked(&self.shared.configuration.own_keys) = scopes.collect();
     }
 
     /// Records the `keys` that change at the next start, which will load `values`.

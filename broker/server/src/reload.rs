@@ -53,7 +53,7 @@ pub(crate) struct Reload {
     /// The configuration file, if any.
     file: Option<PathBuf>,
     /// The values at startup.
-    started: Vec<Effective>,
+    started: Arc<[Effective]>,
     /// The configured log level, which a temporary override may hide.
     log_level: String,
     /// The file as of the last reload. Run-time changes build on this, not on later edits.
@@ -80,7 +80,7 @@ pub(crate) struct Reload {
     /// The cluster's latest values, while they fail on this node.
     unapplied: Option<Changes>,
     /// The text that a change last wrote to `changes.json`, and its parsed form.
-    stored: Option<(String, Changes)>,
+    stored: Option<(String, Arc<Changes>)>,
     /// The keys whose values this node had before it joined, and which differ from the cluster's.
     inherited: Vec<String>,
     /// Whether the current request may be refused for lack of memory.
@@ -112,7 +112,7 @@ impl Reload {
         );
         Self {
             file: file.map(Path::to_owned),
-            started: loaded.values.clone(),
+            started: loaded.values.as_slice().into(),
             log_level: loaded.config.log.level.to_string(),
             written: loaded.written.clone(),
             config: loaded.config.clone(),

@@ -39,7 +39,7 @@ fn shows(key: &Key, text: &str) -> Option<bool> {
             None if name.starts_with('<') => json!({"wss": value}),
             None => json!({name: value}),
         });
-    let mut decoder = Decoder::new(Vec::new());
+    let mut decoder = Decoder::new(Vec::new);
     let fields = decoder.fields(parse_value(&tree.to_string(), &Origin::Default).ok());
     <Config as Section>::read(fields, &mut decoder);
     let has = |part: &str| decoder.values.iter().any(|it| it.text.contains(part));

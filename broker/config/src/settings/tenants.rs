@@ -103,7 +103,7 @@ impl TenantsConfig {
         let fields = own.iter().map(|(key, text)| (key.clone(), node(text)));
         let (known, unknown): (BTreeMap<_, _>, BTreeMap<_, _>) =
             fields.partition(|(key, _)| Self::is_limit(key));
-        let mut decoder = Decoder::new(Vec::new());
+        let mut decoder = Decoder::new(Vec::new);
         let read = decoder.at("limits", |decoder| {
             decoder.refuse_unknown(unknown, Self::LIMITS);
             <Self as Section>::read(known, decoder)

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, RwLock};
 
-use broker_config::{is_at_or_below, is_node_key};
+use broker_config::{Scope, is_at_or_below, is_node_key};
 use broker_consensus::{Applied, Consensus, ProposeError, State, Values};
 use serde::Serialize;
 use tokio::sync::{Mutex, Notify, oneshot, watch};
@@ -77,6 +77,8 @@ pub(crate) struct Configuration {
     pub(crate) retry: Notify,
     /// The digests of the access settings in force, by section.
     pub(crate) access_digests: RwLock<BTreeMap<String, u64>>,
+    /// The keys of the node's own run-time changes.
+    pub(crate) own_keys: RwLock<Vec<(String, Scope)>>,
 }
 
 #[derive(Clone, Debug)]
@@ -94,6 +96,7 @@ impl Configuration {
             attempt: watch::Sender::default(),
             retry: Notify::new(),
             access_digests: RwLock::default(),
+            own_keys: RwLock::default(),
         }
     }
 

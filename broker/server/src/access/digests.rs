@@ -69,6 +69,10 @@ pub(crate) fn digests(
 
 /// The section that an alarm names for `key`; `None` if the key is not about access.
 fn section_of(key: &str) -> Option<String> {
+    // There may be thousands of rules.
+    if key.starts_with("rule_engine.") {
+        return None;
+    }
     let names: Vec<_> = key.split(['.', '[']).collect();
     let levels = match names[..] {
         ["authorization", "cache", ..] => return None,

@@ -16,11 +16,8 @@ pub(super) fn with_accounts(base: &Changes, other: &Changes) -> Changes {
 
 /// Whether the two differ only in users and API keys.
 pub(super) fn differ_only_in_accounts(one: &Changes, other: &Changes) -> bool {
-    let is_within = |one: &Changes, other: &Changes| {
-        let mut changes = one.0.iter();
-        changes.all(|(key, change)| other.0.get(key) == Some(change) || is_account_key(key))
-    };
-    is_within(one, other) && is_within(other, one)
+    let [one, other] = [one, other].map(|it| it.0.iter().filter(|(key, _)| !is_account_key(key)));
+    one.eq(other)
 }
 
 impl Reload {

@@ -136,9 +136,7 @@ pub(super) fn effective_values(started: &[Effective], read: Vec<Effective>) -> V
 
 /// The changed keys that need a restart.
 pub(super) fn needs_restart(before: &[Effective], after: &[Effective]) -> Vec<String> {
-    let mut keys = differing(before, after);
-    keys.retain(|key| !is_reloadable(key));
-    keys
+    differing(before, after, |key| !is_reloadable(key))
 }
 
 /// Names the changed keys that do not reach connected clients. A list counts as one key. A listener, gateway or zone
@@ -164,7 +162,7 @@ pub(super) fn for_new_connections(before: &[Effective], after: &[Effective]) -> 
 
 /// Describes the edits to the file that have not been reloaded.
 pub(super) fn pending_edits(applied: &[Effective], on_disk: &[Effective]) -> Option<String> {
-    let keys = listed(&differing(applied, on_disk))?;
+    let keys = listed(&differing(applied, on_disk, |_| true))?;
     Some(format!("the file has changes that need a reload: {keys}"))
 }
 
@@ -185,11 +183,16 @@ pub(super) fn describe_file_error(error: &LoadError) -> String {
     format!("the file has errors that would prevent a restart: {first}")
 }
 
-/// The keys that were added, removed or changed.
-fn differing(before: &[Effective], after: &[Effective]) -> Vec<String> {
+/// The wanted keys that were added, removed or changed.
+fn differing(
+    before: &[Effective],
+    after: &[Effective],
+    is_wanted: fn(&str) -> bool,
+) -> Vec<String> {
     let [before, after] = [before, after].map(|values| {
         values
             .iter()
+            .filter(|value| is_wanted(&value.path))
             .map(|value| (&value.path, &value.text))
             .collect::<BTreeSet<_>>()
     });

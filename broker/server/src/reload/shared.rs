@@ -1,21 +1,21 @@
 //! Validates and applies the cluster's configuration on this node.
 
 use anyhow::anyhow;
-use broker_config::Scope;
+use broker_config::{Changes, Scope, is_at_or_below};
 use broker_control::{ConfigChange, Control, SharedConfig, Values, values_of};
 use tracing::info;
 
 use super::accounts::with_accounts;
 use super::layers::Layers;
-use super::{Reload, Report, changes};
+use super::{Reload, Report};
 
 const ALARM: &str = "config_not_shared";
 
 impl Reload {
     /// What a change of the cluster would do here, and the cluster's values after it.
     pub(super) async fn plan(&self, config: &SharedConfig) -> anyhow::Result<(Report, Values)> {
-        let former = self.read_changes()?;
-        let (mut layers, _) = Layers::adopt(former.clone(), config);
+        let former = self.stored_changes()?;
+        let (mut layers, _) = Layers::adopt(Changes::clone(&former), config);
         let mut request = config.change.clone().unwrap_or_default();
         // Any change deletes the stored values that were dropped on reading. Resetting one is valid: it applies on older nodes.
         let is_dropped =
@@ -26,19 +26,20 @@ impl Reload {
         layers.change_shared(&request, Scope::Cluster(config.lineage), &self.written)?;
         layers.override_inherited(&request)?;
         // This node's own values must not hide a mistake from the validation.
-        let mut unhidden = layers.merged();
-        for (key, change) in layers
-            .shared
-            .0
-            .iter()
-            .filter(|(key, _)| changes::affects(&request, key))
-        {
-            unhidden.set(key.clone(), change.clone());
+        let merged = layers.merged();
+        if !layers.own.0.is_empty() {
+            let names = Vec::from_iter(request.values.keys().filter_map(|it| Changes::key(it)));
+            let mut unhidden = merged.clone();
+            for (key, change) in &layers.shared.0 {
+                if names.iter().any(|name| is_at_or_below(key, name)) {
+                    unhidden.set(key.clone(), change.clone());
+                }
+            }
+            if unhidden != merged {
+                self.try_changes(&former, unhidden, &request).await?;
+            }
         }
-        if unhidden != layers.merged() {
-            self.try_changes(&former, unhidden, &request).await?;
-        }
-        let report = self.try_changes(&former, layers.merged(), &request).await?;
+        let report = self.try_changes(&former, merged, &request).await?;
         Ok((report, values_of(&layers.shared)))
     }
 
@@ -48,23 +49,24 @@ impl Reload {
         config: &SharedConfig,
         control: &Control,
     ) -> anyhow::Result<Report> {
-        let former = self.read_changes()?;
-        let (mut layers, inherited) = Layers::adopt(former.clone(), config);
+        let former = self.stored_changes()?;
+        let (mut layers, inherited) = Layers::adopt(Changes::clone(&former), config);
         // What the cluster has committed needs no further confirmation.
         let request = ConfigChange {
             is_confirmed: true,
             ..config.change.clone().unwrap_or_default()
         };
         layers.override_inherited(&request)?;
+        control.set_own_changes(&layers.own);
         let merged = layers.merged();
         let mut report = Report::default();
-        if merged != former {
-            let accounts = with_accounts(&former, &merged);
+        if merged != *former {
             let applied = self.store_and_apply(merged, &request, config.is_explicit, control);
             report = match applied.await {
                 Ok(report) => report,
                 Err(error) => {
-                    if accounts != former {
+                    let accounts = with_accounts(&former, &layers.merged());
+                    if accounts != *former {
                         self.apply_accounts(&accounts, &ConfigChange::default(), control)
                             .await?;
                     }

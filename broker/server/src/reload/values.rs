@@ -4,6 +4,7 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, bail};
 use broker_config::{
@@ -67,7 +68,7 @@ struct Validated {
 /// Copies of the fields of [`Reload`] that tell whether the broker could start again.
 struct NextStart {
     file: Option<PathBuf>,
-    started: Vec<Effective>,
+    started: Arc<[Effective]>,
     written: FileSnapshot,
     config: Config,
 }
@@ -227,14 +228,15 @@ impl Reload {
         if let Err(error) = NodeHistory::record(node.data_dir.as_ref(), request, &node.name, own) {
             warn!(code = "config_history_not_written", %error, "A configuration change was applied, but could not be written to the history");
         }
+        control.set_own_changes(&layers.own);
         self.update_inherited_alarm(&layers, control);
         Ok(report)
     }
 
     /// Validates a change of the node's own values without applying it.
     pub(super) async fn dry_run(&self, request: &ConfigChange) -> anyhow::Result<Report> {
-        let former = self.read_changes()?;
-        let layers = self.plan_node_change(self.layers_of(former.clone()), request)?;
+        let former = self.stored_changes()?;
+        let layers = self.plan_node_change(self.layers_of(Changes::clone(&former)), request)?;
         self.try_changes(&former, layers.merged(), request).await
     }
 
@@ -296,7 +298,7 @@ impl Reload {
     ) -> anyhow::Result<Report> {
         let (file, former) = (self.changes_file(), self.read_changes_text()?);
         let before = self.parse_changes(former.as_deref())?;
-        if before != changes && differ_only_in_accounts(&before, &changes) {
+        if *before != changes && differ_only_in_accounts(&before, &changes) {
             self.apply_accounts(&changes, request, control).await?;
             return Ok(Report::default());
         }
@@ -317,7 +319,7 @@ impl Reload {
         }
         let text = validated.changes.to_string();
         write_private(&file, text.as_bytes())?;
-        self.stored = Some((text, validated.changes));
+        self.stored = Some((text, Arc::new(validated.changes)));
         let log_level = self.log_level.clone();
         if changes::affects(request, "log.level") {
             // An explicit change replaces a temporary override of the level.
@@ -342,7 +344,7 @@ impl Reload {
     /// What `changes` would do in place of `former`, if they are valid.
     pub(super) async fn try_changes(
         &self,
-        former: &Changes,
+        former: &Arc<Changes>,
         changes: Changes,
         request: &ConfigChange,
     ) -> anyhow::Result<Report> {
@@ -358,7 +360,7 @@ impl Reload {
             loaded,
             pending_edits,
             changes,
-        } = self.validate(former.clone(), changes, request).await?;
+        } = self.validate(Arc::clone(former), changes, request).await?;
         let mut notes = changes::warnings(request, &loaded);
         notes.extend(self.describe_dropped(former, &changes, request));
         if request.restores.is_some() {
@@ -410,14 +412,19 @@ impl Reload {
 
     /// Reads the stored changes.
     pub(super) fn read_changes(&self) -> anyhow::Result<Changes> {
+        self.stored_changes().map(Arc::unwrap_or_clone)
+    }
+
+    /// Like [`Self::read_changes`], without a copy.
+    pub(super) fn stored_changes(&self) -> anyhow::Result<Arc<Changes>> {
         self.parse_changes(self.read_changes_text()?.as_deref())
     }
 
     /// Parses the text of the stored changes, unless the result is cached.
-    fn parse_changes(&self, text: Option<&str>) -> anyhow::Result<Changes> {
+    fn parse_changes(&self, text: Option<&str>) -> anyhow::Result<Arc<Changes>> {
         match &self.stored {
-            Some((stored, parsed)) if text == Some(stored.as_str()) => Ok(parsed.clone()),
-            Some(_) | None => changes::parse_stored(text),
+            Some((stored, parsed)) if text == Some(stored.as_str()) => Ok(Arc::clone(parsed)),
+            Some(_) | None => changes::parse_stored(text).map(Arc::new),
         }
     }
 
@@ -437,7 +444,7 @@ impl Reload {
     /// blocking thread.
     async fn validate(
         &self,
-        former: Changes,
+        former: Arc<Changes>,
         changes: Changes,
         request: &ConfigChange,
     ) -> anyhow::Result<Validated> {
@@ -452,13 +459,13 @@ impl Reload {
         changes::check_not_overridden(request, &loaded.values)?;
         self.check_feature_level(&loaded.config)?;
         self.check_new_keys(request)?;
-        Box::pin(self.check_tls_kept(request, [&former, &changes], &loaded)).await?;
+        Box::pin(self.check_tls_kept(request, [&*former, &changes], &loaded)).await?;
         protection::check_confirmed(request, &self.config, &loaded.config)?;
         let data_dir = Path::new(&self.config.node.data_dir);
         logging::check_change(&self.config.log, &loaded.config.log, data_dir)?;
         let next_start = NextStart {
             file: self.file.clone(),
-            started: self.started.clone(),
+            started: Arc::clone(&self.started),
             written,
             config,
         };

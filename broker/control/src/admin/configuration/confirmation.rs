@@ -12,10 +12,11 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{Attempt, NodeFailure, history};
+use super::{Attempt, NodeFailure};
 use crate::admin::reload::ConfigChange;
 use crate::admin::state::Shared;
 use crate::cluster::{APPLIED, Cluster, MemberState, MemberView};
+use crate::sync::read_locked;
 
 /// How long a node may take to apply a version.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -72,10 +73,7 @@ pub(super) async fn failed_nodes(
         pending.push(ask(member));
     }
     let answers: Vec<Result<(), String>> = join_all(pending).await;
-    let own = (
-        &view.name,
-        check_overrides(shared, &request.keys, true).await,
-    );
+    let own = (&view.name, check_overrides(shared, &request.keys, true));
     let answers = [own]
         .into_iter()
         .chain(members.iter().map(|member| &member.name).zip(answers));
@@ -111,14 +109,14 @@ async fn confirm(shared: &Shared, request: &[u8]) -> Vec<u8> {
         let attempt = timeout(APPLY_TIMEOUT, reached).await.ok().flatten();
         match attempt.ok_or("it has not received the change yet")?.error {
             Some(error) => Err(error),
-            None => check_overrides(shared, &keys, false).await,
+            None => check_overrides(shared, &keys, false),
         }
     };
     serde_json::to_vec(&answer.await).unwrap_or_default()
 }
 
 /// Fails if this node overrides one of `keys`. On the node that received the change, only overrides set by `node=` remain.
-async fn check_overrides(shared: &Shared, keys: &[String], is_origin: bool) -> Result<(), String> {
+fn check_overrides(shared: &Shared, keys: &[String], is_origin: bool) -> Result<(), String> {
     let config = shared.config();
     for value in config
         .iter()
@@ -131,8 +129,8 @@ async fn check_overrides(shared: &Shared, keys: &[String], is_origin: bool) -> R
             ));
         }
     }
-    let changes = history::read_changes(shared.configuration.data_dir.clone()).await;
-    let mut own = changes.0.iter().filter(|(_, change)| match change.scope {
+    let own_keys = read_locked(&shared.configuration.own_keys);
+    let mut own = own_keys.iter().filter(|(_, scope)| match scope {
         Scope::Cluster(_) => false,
         Scope::Inherited => !is_origin,
         Scope::Node => true,
