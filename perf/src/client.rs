@@ -37,13 +37,6 @@ impl Client {
         Ok(())
     }
 
-    /// Creates an offline session for each of `count` [`crate::load::publishers`].
-    pub(crate) fn create_offline_subscribers(address: SocketAddr, count: u32) -> Result<()> {
-        (0..count).try_for_each(|n| {
-            Self::create_offline_session(address, &format!("away-{n}"), &format!("out/{n}"))
-        })
-    }
-
     /// Connects, with a session that ends with the connection.
     pub(crate) fn connect(address: SocketAddr, name: &str) -> Result<Self> {
         Self::handshake(address, &Connect::new(Version::V311, name))
@@ -77,11 +70,6 @@ impl Client {
         let suback = [0x90, 3, 0, 1, qos.bits()];
         self.request(&subscribe(1, &[filter], qos)?, &suback)
             .context("subscribe")
-    }
-
-    /// Clones the socket, so that separate threads can send and receive.
-    pub(crate) fn try_clone(&self) -> Result<Self> {
-        self.0.try_clone().map(Self).context("share a connection")
     }
 
     /// Sends these bytes.

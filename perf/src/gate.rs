@@ -38,8 +38,6 @@ use crate::bench::Bench;
 use crate::build::{self, Profile, Program, Programs};
 use crate::interrupt::Interrupt;
 
-pub(crate) use callgrind::{COUNTED, Operations, measure as count_instructions};
-pub(crate) use idle_clients::IdleClients;
 pub(crate) use memory::connection;
 
 use baseline::Baseline;

@@ -1,4 +1,4 @@
-//! An HTTP server that accepts every request: an authentication backend, or the target of a bridge.
+//! An HTTP server that accepts every request: the target of a bridge.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -8,8 +8,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Instant;
-
-use shard_uring::run_when_idle;
 
 /// The response to every request.
 const NO_CONTENT: &[u8] = b"HTTP/1.1 204 No Content\r\n\r\n";
@@ -25,28 +23,11 @@ pub(crate) struct HttpServer {
 impl HttpServer {
     /// Listens on a free port of this machine.
     pub(crate) fn start() -> io::Result<Self> {
-        Self::listen(|| ())
-    }
-
-    /// Like [`Self::start`], for a server that must not preempt the broker or the generator.
-    pub(crate) fn at_idle_priority() -> io::Result<Self> {
-        Self::listen(|| _ = run_when_idle())
-    }
-
-    /// The number of different lines in request bodies up to a time.
-    pub(crate) fn lines_until(&self, end: Instant) -> u64 {
-        self.lines
-            .lock()
-            .map_or(0, |it| it.values().filter(|at| **at <= end).count() as u64)
-    }
-
-    fn listen(set_priority: fn()) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let (address, is_stopped) = (listener.local_addr()?, Arc::<AtomicBool>::default());
         let lines = Arc::<Mutex<BTreeMap<u64, Instant>>>::default();
         let (stop, shared) = (Arc::clone(&is_stopped), Arc::clone(&lines));
         thread::spawn(move || {
-            set_priority();
             for stream in listener.incoming() {
                 if stop.load(Ordering::Relaxed) {
                     return;
@@ -63,6 +44,13 @@ impl HttpServer {
             is_stopped,
             lines,
         })
+    }
+
+    /// The number of different lines in request bodies up to a time.
+    pub(crate) fn lines_until(&self, end: Instant) -> u64 {
+        self.lines
+            .lock()
+            .map_or(0, |it| it.values().filter(|at| **at <= end).count() as u64)
     }
 }
 

@@ -15,7 +15,7 @@ use loadgen_report::units::{Unit, float};
 use crate::bench::{Bench, print_table, skein};
 use crate::build::{BROKER, GENERATOR};
 use crate::cluster::forwarding::Cost;
-use crate::cluster::nodes::{LinkOptions, Nodes};
+use crate::cluster::nodes::Nodes;
 use crate::load::{Load, publishers, warm_up};
 use crate::process::Running;
 use crate::statistics::{median, median_of};
@@ -71,7 +71,7 @@ pub(crate) fn run(options: &ReplicationOptions) -> Result<()> {
 
 /// Starts a cluster in which every node has a replica of every session.
 fn cluster(bench: &Bench) -> Result<Nodes<'_>> {
-    Nodes::form(bench, LinkOptions::default(), NODES)
+    Nodes::form(bench, NODES)
 }
 
 /// QoS 1 messages of 256 bytes between pairs of persistent clients. `pace` is a TOML key and value.

@@ -1,4 +1,4 @@
-//! Medians, percentiles and ratios.
+//! Medians, ratios and means.
 
 /// The median, or `None` if `values` is empty.
 pub(crate) fn median(values: &[f64]) -> Option<f64> {
@@ -20,30 +20,12 @@ pub(crate) fn median_of<T>(rounds: &[T], figure: impl Fn(&T) -> f64) -> f64 {
     median(&values).unwrap_or(f64::NAN)
 }
 
-/// The nearest-rank percentile, or `None` if `sorted` is empty.
-#[expect(
-    clippy::cast_possible_truncation,
-    clippy::cast_precision_loss,
-    clippy::cast_sign_loss,
-    reason = "the place of a value is small and not negative"
-)]
-pub(crate) fn percentile(sorted: &[f64], share: f64) -> Option<f64> {
-    let rank = (sorted.len() as f64 * share).ceil() as usize;
-    sorted.get(rank.saturating_sub(1)).copied()
-}
-
 /// The median of per-round ratios, which cancels slowdowns that affect a whole round.
 pub(crate) fn ratio(values: &[Option<f64>], others: &[Option<f64>]) -> Option<f64> {
     let pairs = values.iter().zip(others);
     let ratios = pairs.filter_map(|(value, other)| Some((*value)? / (*other)?));
     let ratios = ratios.filter(|ratio| ratio.is_finite());
     median(&ratios.collect::<Vec<_>>())
-}
-
-/// Like [`ratio`] for a figure that every round has; NaN if there are no rounds.
-pub(crate) fn ratio_of<T>(rounds: &[T], baseline: &[T], figure: impl Fn(&T) -> f64) -> f64 {
-    let pairs: Vec<_> = rounds.iter().zip(baseline).collect();
-    median_of(&pairs, |pair| figure(pair.0) / figure(pair.1))
 }
 
 /// The geometric mean, or `None` if `values` is empty.
@@ -61,15 +43,6 @@ mod tests {
         assert_eq!(median(&[]), None);
         assert_eq!(median(&[3.0, 1.0, 2.0]), Some(2.0));
         assert_eq!(median(&[4.0, 1.0, 2.0, 3.0]), Some(2.5));
-    }
-
-    #[test]
-    fn a_percentile_is_the_nearest_rank() {
-        let sorted = (1..=200).map(f64::from).collect::<Vec<_>>();
-        assert_eq!(percentile(&sorted, 0.99), Some(198.0));
-        assert_eq!(percentile(&sorted, 1.0), Some(200.0));
-        assert_eq!(percentile(&[7.0], 0.01), Some(7.0));
-        assert_eq!(percentile(&[], 0.5), None);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Command line usage and error messages.
 #![allow(clippy::disallowed_methods, reason = "drives a process")]
 
+use std::os::unix::fs::symlink;
 use std::process::{Command, Output};
 
 fn perf(arguments: &[&str]) -> Output {
@@ -62,4 +63,35 @@ fn usage_errors_precede_measurements() {
         printed.contains("the baseline nonsense is not among"),
         "{printed}"
     );
+}
+
+#[test]
+fn costs_lists_the_rows_that_match() {
+    let output = perf(&["costs", "--list", "--only", "^MQTT: .*LDAP"]);
+    assert_eq!(output.stdout, b"MQTT: Login by LDAP\n");
+    let printed = error_output(&["costs", "--only", "nonsense"]);
+    assert!(printed.contains("no row matches"), "{printed}");
+}
+
+#[test]
+fn costs_shows_each_failure_and_measures_the_other_rows() {
+    let programs = tempfile::tempdir().expect("there is a temporary directory");
+    for name in ["skein", "loadgen"] {
+        symlink("/bin/false", programs.path().join(name)).expect("the directory is writable");
+    }
+    let output = Command::new(env!("CARGO_BIN_EXE_perf"))
+        .args(["costs", "--only", "JWT|LDAP"])
+        .env("SKEIN_PERF_PROGRAMS", programs.path())
+        .env("XDG_CACHE_HOME", programs.path())
+        .envs(["MOSQUITTO", "FLASHMQ"].map(|it| (format!("SKEIN_PERF_{it}"), "/bin/false")))
+        .output()
+        .expect("perf starts");
+    assert_eq!(output.status.code(), Some(1));
+    let table = String::from_utf8_lossy(&output.stdout).into_owned();
+    for row in [
+        "| JWT | MQTT | login | 30 clients | failed: at size 30: ",
+        "| Login by LDAP | MQTT | login | 30 clients | ldap-users is not installed |",
+    ] {
+        assert!(table.contains(row), "{table}");
+    }
 }

@@ -14,7 +14,7 @@ use crate::adapter::Adapter;
 use crate::bench::{Bench, skein, temp_dir};
 use crate::build::BROKER;
 use crate::metrics::Metrics;
-use crate::process::{Running, certificate};
+use crate::process::Running;
 
 const CONFIG: &str = r#"
 node.name = "node{port}"
@@ -22,50 +22,28 @@ cluster.bind = "127.0.0.1:{port3}"
 cluster.key_file = "SECRETS/cluster.key"
 "#;
 
-/// The self-signed certificate is also the CA.
-const TLS_CONFIG: &str = r#"
-cluster.tls.certfile = "SECRETS/server.pem"
-cluster.tls.keyfile = "SECRETS/server.key"
-cluster.tls.cacertfile = "SECRETS/server.pem"
-"#;
-
 const CONVERGE_TIMEOUT: Duration = Duration::from_secs(30);
 const BALANCE_TIMEOUT: Duration = Duration::from_mins(5);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Options of the links between nodes.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct LinkOptions {
-    pub(crate) tls: bool,
-    pub(crate) compress: bool,
-}
 
 /// Running nodes, killed on drop.
 pub(crate) struct Nodes<'a> {
     pub(crate) running: Vec<Running>,
     bench: &'a Bench,
-    links: LinkOptions,
     /// How each node starts; by default with one pinned shard.
     template: Option<Adapter>,
-    /// Holds the cluster key and the certificate.
+    /// Holds the cluster key.
     secrets: TempDir,
 }
 
 impl<'a> Nodes<'a> {
-    /// A cluster of one node.
-    pub(super) fn new(bench: &'a Bench, links: LinkOptions) -> Result<Self> {
-        Self::found(bench, links, None)
-    }
-
-    fn found(bench: &'a Bench, links: LinkOptions, template: Option<Adapter>) -> Result<Self> {
+    fn found(bench: &'a Bench, template: Option<Adapter>) -> Result<Self> {
         let secrets = temp_dir()?;
         let key = format!("{}/cluster.key", secrets.path().display());
         bench.output(BROKER, &["cluster", "keygen", &key], COMMAND_TIMEOUT)?;
-        certificate::write(secrets.path())?;
         let mut nodes = Self {
             running: Vec::new(),
             bench,
-            links,
             template,
             secrets,
         };
@@ -74,28 +52,27 @@ impl<'a> Nodes<'a> {
     }
 
     /// Starts `count` nodes, and waits until their partitions are balanced.
-    pub(crate) fn form(bench: &'a Bench, links: LinkOptions, count: usize) -> Result<Self> {
-        Self::new(bench, links)?.grow(count)
+    pub(crate) fn form(bench: &'a Bench, count: usize) -> Result<Self> {
+        Self::found(bench, None)?.grow(count)
     }
 
     /// Like [`Self::form`], with the settings of an adapter from [`skein`].
     pub(crate) fn form_from(bench: &'a Bench, template: Adapter, count: usize) -> Result<Self> {
-        Self::found(bench, LinkOptions::default(), Some(template))?.grow(count)
+        Self::found(bench, Some(template))?.grow(count)
     }
 
     fn grow(mut self, count: usize) -> Result<Self> {
         (1..count).try_for_each(|_| self.add())?;
-        self.await_convergence(0)?;
+        self.await_convergence()?;
         self.await_balance()?;
         Ok(self)
     }
 
     /// Starts another node, with the first one as its seed.
-    pub(super) fn add(&mut self) -> Result<()> {
-        let mut config = [CONFIG, if self.links.tls { TLS_CONFIG } else { "" }].concat();
+    fn add(&mut self) -> Result<()> {
+        let mut config = CONFIG.to_owned();
         let seed = self.running.first().map(|it| it.others[1].to_string());
         writeln!(config, "cluster.seeds = \"{}\"", seed.unwrap_or_default())?;
-        writeln!(config, "cluster.compress = {}", self.links.compress)?;
         let config = config.replace("SECRETS", &self.secrets.path().to_string_lossy());
         let mut adapter = self
             .template
@@ -136,11 +113,10 @@ impl<'a> Nodes<'a> {
         })
     }
 
-    /// Waits until all nodes have exchanged their interest, and one knows `filters` remote filters.
-    pub(super) fn await_convergence(&self, filters: u32) -> Result<()> {
+    /// Waits until all nodes have exchanged their interest.
+    fn await_convergence(&self) -> Result<()> {
         let (interrupt, peers) = (&self.bench.interrupt, float(self.running.len() as u64 - 1));
         let result = interrupt.wait_for("the nodes to converge", CONVERGE_TIMEOUT, || {
-            let mut known = 0.0_f64;
             for node in &self.running {
                 // The API opens after the MQTT listeners.
                 let Ok(metrics) = Metrics::scrape(node.others[0]) else {
@@ -150,9 +126,8 @@ impl<'a> Nodes<'a> {
                 if links < peers || metrics.value("mqtt_nodes_unknown")? > 0.0 {
                     return Ok(None);
                 }
-                known = known.max(metrics.value("mqtt_nodes_filters")?);
             }
-            Ok((known >= f64::from(filters)).then_some(()))
+            Ok(Some(()))
         });
         result.with_context(|| self.running.last().map_or(String::new(), Running::log_tail))
     }

@@ -6,9 +6,6 @@
 //!
 //! `cargo bench -p store-rocks --bench group_commit -- [FOLDER [SECONDS]]`
 //!
-//! `raw FOLDER SECONDS MESSAGES BYTES` runs only the baseline, with the given messages per group and WAL bytes per
-//! message, and prints JSON for `perf disk`.
-//!
 //! `log FOLDER SECONDS` compares direct writes with encoding, writing and applying the same messages through
 //! replication logs, as a leader does. The rate includes applying; the latency ends when the log entry is durable.
 #![allow(
@@ -51,9 +48,6 @@ const PAYLOADS: [usize; 2] = [100, 1000];
 
 /// Batches per window; a shard submits one per turn.
 const BATCHES: u64 = 8;
-
-/// WAL overhead of a baseline entry: operation type, key and both lengths.
-const ENTRY_BYTES: usize = 21;
 
 /// Rounds per variant, whose results are summed.
 const ROUNDS: u32 = 3;
@@ -101,34 +95,11 @@ impl Measured {
         let rate = self.per_second();
         format!("{rate} | {} / {}", at(0.5), at(0.99))
     }
-
-    fn json(&self) -> String {
-        let at = |quantile| self.latency_us.value_at_quantile(quantile);
-        format!(
-            r#"{{"messages":{},"seconds":{},"p50_us":{},"p99_us":{}}}"#,
-            self.messages,
-            self.took.as_secs_f64(),
-            at(0.5),
-            at(0.99)
-        )
-    }
 }
 
 fn main() -> Result<(), Failure> {
     let arguments = std::env::args().skip(1).filter(|one| one != "--bench");
     let arguments = arguments.collect::<Vec<_>>();
-    if let [way, folder, seconds, messages, bytes] = &arguments[..]
-        && way == "raw"
-    {
-        let turn = Duration::try_from_secs_f64(seconds.parse()?)?;
-        let value = bytes.parse::<usize>()?.saturating_sub(ENTRY_BYTES);
-        let path = Path::new(folder).join("raw");
-        println!(
-            "{}",
-            baseline(&path, value, messages.parse()?, turn)?.json()
-        );
-        return Ok(());
-    }
     if let [way, folder, seconds] = &arguments[..]
         && way == "log"
     {
