@@ -236,6 +236,12 @@ impl Retained {
         if cursor.0 == Position::Start {
             cursor.0 = Position::From(prefix.into());
         }
+        // Most misses are found by the text after the last wildcard, without validating and splitting the topic.
+        let suffix = filter
+            .as_str()
+            .rsplit(['+', '#'])
+            .next()
+            .unwrap_or_default();
         let visits_max = limit.saturating_mul(VISITS_PER_MESSAGE).max(1);
         let (mut left, mut visits) = (limit, visits_max);
         let mut seeker = Seeker::default();
@@ -252,9 +258,9 @@ impl Retained {
                     break;
                 }
                 visits -= 1;
-                let topic = message.topic();
-                last = Some(topic);
-                if filter.matches(topic) {
+                last = Some(message);
+                let has_suffix = message.topic_bytes().ends_with(suffix.as_bytes());
+                if has_suffix && filter.matches(message.topic()) {
                     if !message.expiry().is_past(now) {
                         out.push(Arc::clone(message));
                         left -= 1;
@@ -262,7 +268,8 @@ impl Retained {
                     continue;
                 }
                 let ahead = |count| Some(entries.clone().nth(count)?.0.topic_bytes());
-                match seeker.after_miss(filter.as_str(), topic.as_str(), ahead) {
+                let topic = || message.topic().as_str();
+                match seeker.after_miss(filter.as_str(), topic, ahead) {
                     Next::End => break 'seek true,
                     Next::Following => {}
                     Next::From(text) => {
@@ -272,7 +279,7 @@ impl Retained {
                 }
             }
             if let Some(last) = last {
-                cursor.0 = Position::After(last.as_str().into());
+                cursor.0 = Position::After(last.topic().as_str().into());
             }
             break left > 0 && visits > 0;
         };

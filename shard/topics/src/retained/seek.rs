@@ -34,14 +34,14 @@ impl Seeker {
     pub(super) fn after_miss<'a>(
         &mut self,
         filter: &str,
-        topic: &str,
+        topic: impl FnOnce() -> &'a str,
         ahead: impl FnOnce(usize) -> Option<&'a [u8]>,
     ) -> Next {
         if self.misses_left > 0 {
             self.misses_left -= 1;
             return Next::Following;
         }
-        let next = next_candidate(filter, topic);
+        let next = next_candidate(filter, topic());
         let is_near = match &next {
             Next::End => false,
             Next::Following => true,
@@ -121,7 +121,8 @@ mod tests {
                 candidates += 1;
                 topics.get(position + count).map(String::as_bytes)
             };
-            if let Next::From(text) = seeker.after_miss("devices/+/alarm", topic, ahead) {
+            if let Next::From(text) = seeker.after_miss("devices/+/alarm", || topic.as_str(), ahead)
+            {
                 (position, seeks) = (topics.partition_point(|it| *it < text), seeks + 1);
             }
         }
