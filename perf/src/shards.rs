@@ -1,101 +1,79 @@
-//! `perf shards`: the cost per message with more shards than this machine has cores.
-//!
-//! The engines run in one thread and are counted, not timed, which excludes system calls and cache
-//! misses. Wakes are the worst case, in which every receiving shard was asleep.
+//! `perf shards`: what more shards cost at a fixed total rate.
 
-use std::time::Duration;
+use std::path::PathBuf;
 
 use anyhow::Result;
-use loadgen_report::document::Table;
+use clap::{Args, value_parser};
 
 use crate::bench::Bench;
-use crate::build::ENGINE;
-use crate::gate::{COUNTED, Operations, count_instructions};
-use crate::metrics::Metrics;
+use crate::build::{BROKER, GENERATOR};
+use crate::fleet::case::{Bridge, Case, Listener, Server};
+use crate::fleet::comparison::Comparison;
+use crate::fleet::sample::SystemCalls;
+use crate::fleet::workload::{Sessions, Variant, Workload};
 
-const SHARDS: [u32; 5] = [1, 2, 8, 32, 64];
-
-/// Each is a whole number of rounds of all publishers.
-const MESSAGES: Operations = Operations {
-    few: 5_120,
-    many: 15_360,
-    outcomes: 1,
-};
-
-/// Titles and arguments. All loads have 256 publishers, whose packets arrive in batches of 20.
-const LOADS: [(&str, &str); 5] = [
-    ("pairs", "--topics pairs"),
-    ("fan-in", ""),
-    ("new topics", "--topics new"),
-    ("new topics, QoS 1", "--topics new --qos 1"),
-    (
-        "new topics, QoS 1, each for another subscriber",
-        "--topics scattered --qos 1",
-    ),
+const LOADS: [(Sessions, Variant); 4] = [
+    (Sessions::Persistent, Variant::Group),
+    (Sessions::Clean, Variant::Group),
+    (Sessions::Clean, Variant::ManyTopics),
+    (Sessions::Clean, Variant::Statuses),
 ];
 
-/// The cost per message.
-#[derive(Clone, Copy, Debug, PartialEq)]
-struct Cost {
-    instructions: f64,
-    entries: f64,
-    wakes: f64,
+/// Counts wake-ups, syncs and CPU time per message with more and more shards, at a fixed total rate
+///
+/// 5,000 devices send single QoS 1 messages to four consumers: a shared subscription with persistent
+/// and with clean sessions, many topics, and retained statuses. Shards that share a CPU wait for it
+/// and so batch more, which lowers their counts.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ShardsOptions {
+    /// Numbers of shards; each build's ratios are to its first
+    #[arg(long, value_delimiter = ',', default_value = "1,2,4,8", value_parser = value_parser!(u32).range(1..=128))]
+    shards: Vec<u32>,
+    /// Messages per second of all devices
+    #[arg(long, default_value_t = 4_000, value_parser = value_parser!(u32).range(100..))]
+    rate: u32,
+    /// Another build of Skein to measure; repeatable
+    #[arg(long, value_name = "PATH")]
+    also_program: Vec<PathBuf>,
+    /// Number of rounds
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
+    rounds: u32,
+    /// Seconds per measurement
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=600))]
+    seconds: u32,
 }
 
-pub(crate) fn run() -> Result<()> {
-    let (bench, mut rows) = (Bench::new(&[ENGINE])?, Vec::new());
-    for (title, load) in LOADS {
-        eprintln!("{title}");
-        let cost = |shards| measure(&bench, &format!("{load} --batch 20"), shards);
-        rows.push((title, SHARDS.into_iter().map(cost).collect::<Result<_>>()?));
+pub(crate) fn run(options: &ShardsOptions) -> Result<()> {
+    let bench = Bench::new(&[BROKER, GENERATOR])?;
+    let others = options.also_program.iter().map(|it| Some(it.as_path()));
+    let mut builds = Vec::new();
+    for program in [None].into_iter().chain(others) {
+        let skein = |shards: &u32| Server::skein(program, *shards, "");
+        builds.push(
+            options
+                .shards
+                .iter()
+                .map(skein)
+                .collect::<Result<Vec<_>>>()?,
+        );
     }
-    print!("{}", table(&rows));
-    Ok(())
-}
-
-fn measure(bench: &Bench, load: &str, shards: u32) -> Result<Cost> {
-    let (engine, messages) = (bench.programs.path(ENGINE)?, MESSAGES.many.to_string());
-    let line = format!("{load} --publishers 256 --spread {shards} --messages");
-    let mut words: Vec<_> = line.split_whitespace().collect();
-    let counted = count_instructions(engine, &words, MESSAGES, Some(COUNTED), &bench.interrupt)?;
-    words.push(&messages);
-    let output = Metrics(bench.output(ENGINE, &words, Duration::from_mins(1))?);
-    let delivered = output.value("delivered")?;
-    Ok(Cost {
-        instructions: counted.instructions,
-        entries: output.value("entries")? / delivered,
-        wakes: output.value("wakes")? / delivered,
-    })
-}
-
-fn table(rows: &[(&str, Vec<Cost>)]) -> String {
-    let mut table = Table::new("Instructions; ring entries; wakes")
-        .columns(SHARDS.map(|shards| shards.to_string()))
-        .columns(["64 to 2"]);
-    let cell = |it: &Cost| format!("{:.0}; {:.2}; {:.2}", it.instructions, it.entries, it.wakes);
-    for (title, costs) in rows {
-        let ratio = costs[SHARDS.len() - 1].instructions / costs[1].instructions;
-        let cells = costs.iter().map(cell).chain([format!("{ratio:.2}")]);
-        table.row(*title, cells);
-    }
-    table.markdown()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_row_ends_with_the_ratio_of_the_most_shards_to_two() {
-        let cost = |instructions| Cost {
-            instructions,
-            entries: 0.05,
-            wakes: 0.025,
+    let mut comparison = Comparison::new(&bench, options.rounds, SystemCalls::Skip);
+    let outcome = LOADS.into_iter().try_for_each(|(sessions, variant)| {
+        let case = Case {
+            workload: Workload {
+                devices: 5_000,
+                consumers: 4,
+                sessions,
+                variant,
+                rate: options.rate,
+                seconds: options.seconds,
+            },
+            listener: Listener::Tcp,
+            bridge: Bridge::None,
+            nodes: 1,
+            is_pinned: false,
         };
-        let costs = [100.0, 200.0, 220.0, 240.0, 250.0].map(cost);
-        let text = table(&[("pairs", costs.to_vec())]);
-        let row = text.lines().nth(2).expect("there is a row");
-        assert!(row.starts_with("| pairs | 100; 0.05; 0.03 | 200;"), "{row}");
-        assert!(row.ends_with("| 250; 0.05; 0.03 | 1.25 |"), "{row}");
-    }
+        builds.iter().try_for_each(|it| comparison.add(&case, it))
+    });
+    comparison.finish(outcome)
 }

@@ -140,7 +140,7 @@ publish = {{ topic = "{topic}", qos = 1, size = 256, retain = {retain}, {pace} }
 {session}
 "#
         );
-        self.load(&groups, &["consumers"], &["devices"], "")
+        self.load(&groups, &["consumers"], &["devices"], ["", ""])
     }
 
     /// A publisher has one topic, so each device that receives commands has its own sender.
@@ -193,19 +193,30 @@ publish = {{ topic = "fleet/d${{i}}/commands/{leaf}", qos = {qos}, size = "32..2
             }));
         }
         let churn = r#"{ verb = "churn", groups = ["devices"] }"#;
+        let publishers = ["devices", "command senders"];
+        let all = [&subscribers[..], &publishers].concat();
+        // Leaves no sessions, so that the broker can serve another load.
+        let ending = format!(
+            r#"{{ name = "disconnect", until = "sent", at_most = "10s", do = [{{ verb = "disconnect", groups = {all:?} }}] }},"#
+        );
         self.load(
             &groups.concat(),
             &subscribers,
-            &["devices", "command senders"],
-            churn,
+            &publishers,
+            [churn, &ending],
         )
     }
 
     /// Adds the stages. The sample begins in the second warm-up, so that reading the counters delays
     /// no measured message. The traffic continues until the sampler ends the overtime.
-    fn load(self, groups: &str, subscribers: &[&str], publishers: &[&str], churn: &str) -> Load {
+    fn load(
+        self,
+        groups: &str,
+        subscribers: &[&str],
+        publishers: &[&str],
+        [churn, ending]: [&str; 2],
+    ) -> Load {
         let (seconds, warm_up) = (self.seconds, self.seconds.min(20) * 250);
-        let all = [subscribers, publishers].concat();
         let text = format!(
             r#"
 name = "fleet"
@@ -218,7 +229,7 @@ stage = [
   {{ name = "measure", until = "{seconds}s", measured = true, do = [] }},
   {{ name = "overtime", until = "30s", do = [] }},
   {{ name = "drain", until = "settled", at_most = "30s", do = [{{ verb = "stop", groups = {publishers:?} }}] }},
-  {{ name = "disconnect", until = "sent", at_most = "10s", do = [{{ verb = "disconnect", groups = {all:?} }}] }},
+  {ending}
 ]
 {groups}"#
         );
