@@ -35,7 +35,6 @@ mod load;
 mod machine;
 mod memory;
 mod metrics;
-mod million;
 mod process;
 mod relay;
 mod replication;
@@ -66,12 +65,10 @@ enum Command {
     Gate(gate::GateOptions),
     /// Describes this machine as reports do
     Machine,
-    Million(million::MillionOptions),
     Relay(relay::RelayOptions),
     Replication(replication::ReplicationOptions),
     Scale(scale::ScaleOptions),
-    /// Counts instructions, ring entries and wakes per message with 1 to 64 shards
-    Shards,
+    Shards(shards::ShardsOptions),
     Start(brokers::StartOptions),
 }
 
@@ -92,11 +89,10 @@ fn run(command: &Command) -> Result<ExitCode> {
         Command::Costs(options) => return costs::run(options),
         Command::Gate(options) => return gate::run(options),
         Command::Fleet(options) => fleet::run(options)?,
-        Command::Million(options) => million::run(options)?,
         Command::Relay(options) => relay::run(options)?,
         Command::Replication(options) => replication::run(options)?,
         Command::Scale(options) => scale::run(options)?,
-        Command::Shards => shards::run()?,
+        Command::Shards(options) => shards::run(options)?,
         Command::Brokers => brokers::list()?,
         Command::Start(options) => brokers::start(options)?,
         Command::Machine => machine::print(),
