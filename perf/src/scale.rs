@@ -9,6 +9,7 @@ mod page;
 mod series;
 mod state;
 mod workloads;
+mod writer;
 
 use std::fs;
 use std::path::PathBuf;
@@ -16,10 +17,12 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
+use crate::bench::Bench;
+use crate::build::{BROKER, GENERATOR};
 use crate::machine::Machine;
 
 use measured::{Measured, Sizes};
-use model::Fleet;
+use model::{Costs, Fleet};
 
 /// Projects the machines that a large fleet needs
 ///
@@ -46,6 +49,9 @@ pub(crate) struct ScaleOptions {
     /// Run only the replicated fleet's messages, for a profiler, and project nothing
     #[arg(long, conflicts_with = "out")]
     fleet_load: bool,
+    /// Measure and project only the store's writer of the replicated fleet
+    #[arg(long, conflicts_with_all = ["out", "fleet_load"])]
+    writer: bool,
     /// Output file [default: standard output]
     #[arg(long)]
     out: Option<PathBuf>,
@@ -62,6 +68,16 @@ pub(crate) fn run(options: &ScaleOptions) -> Result<()> {
         cores: options.cores,
         memory_bytes: f64::from(options.memory) * f64::from(1 << 30),
     };
+    if options.writer {
+        let points = options.sizes.writer(&Bench::new(&[BROKER, GENERATOR])?)?;
+        let costs = Costs {
+            is_replicated: true,
+            serial: vec![(writer::WRITER.to_owned(), writer::line(&points)?)],
+            ..Costs::default()
+        };
+        print!("{}", page::writer_only(fleet, &costs, &points));
+        return Ok(());
+    }
     let machine = Machine::describe();
     let measured = Measured::take(&options.sizes)?;
     let page = page::write(fleet, &measured, &machine);

@@ -1,8 +1,6 @@
 //! Unit costs measured on this machine.
 
 use std::net::SocketAddr;
-use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::{Args, value_parser};
@@ -11,15 +9,15 @@ use wire_message::Qos;
 use super::access::{self, AUTHENTICATION, AUTHORIZATION};
 use super::logs::keeping_logs;
 use super::model::{Costs, REPLICAS};
-use super::series::{Series, sample, shard_time};
+use super::series::{Line, Series, sample, shard_time};
+use super::writer::{self, Point};
 use super::{compaction, state, workloads};
-use crate::adapter::{self, Transport};
+use crate::adapter::{self, Adapter, Transport};
 use crate::bench::{Bench, concurrently, skein};
 use crate::build::{BROKER, GENERATOR};
 use crate::client::{self, Client, PUBACK};
 use crate::cluster::forwarding::{Cost, loopback_bytes};
 use crate::cluster::nodes::Nodes;
-use crate::command;
 use crate::compare::measure_once;
 use crate::fleet::sample::Sample;
 use crate::fleet::threads::{SHARDS, Threads};
@@ -84,6 +82,7 @@ pub(super) struct Measured {
     pub(super) pairs: Vec<Costs>,
     pub(super) fleet: Vec<Costs>,
     pub(super) series: Vec<Series>,
+    pub(super) writer: Vec<Point>,
     /// The fleet's traffic between three nodes, which equals that between three zones.
     pub(super) message_link_bytes: f64,
     pub(super) ping_link_bytes: f64,
@@ -154,7 +153,7 @@ impl Measured {
             self.pairs.push(Costs {
                 title,
                 shard: series.shard(),
-                serial_us: serial_us(&series, count),
+                serial: serial(&series, count),
                 ..costs.clone()
             });
             self.series.push(series);
@@ -213,7 +212,7 @@ impl Measured {
                 let series = Series::take(bench, costs.title, (nodes, sizes.shards), rates, load)?;
                 // A large cluster has little to batch on each connection, like this one at its lowest rate.
                 self.message_link_bytes = series.samples[0].network_bytes - client_bytes;
-                (costs.shard, costs.serial_us) = (series.shard(), serial_us(&series, REPLICAS));
+                (costs.shard, costs.serial) = (series.shard(), serial(&series, REPLICAS));
                 self.series.push(series);
                 let load = |seconds| workloads::fleet(Workload::closed_loop, rates[0], seconds);
                 costs.table_us = Some(compaction::table_us(
@@ -222,12 +221,13 @@ impl Measured {
                     sizes.compaction_seconds,
                     load,
                 )?);
-                costs
-                    .serial_us
-                    .extend(store_us(bench, nodes, load(2 * sizes.seconds)?)?);
                 Ok(())
             },
         )?;
+        self.writer = sizes.writer(bench)?;
+        costs
+            .serial
+            .push((writer::WRITER.to_owned(), writer::line(&self.writer)?));
         keeping_logs(
             &mut small_cluster(bench, REPLICAS, AUTHORIZATION)?.running,
             |nodes| self.add_fleet_sessions(bench, nodes, &mut costs),
@@ -273,6 +273,20 @@ impl Sizes {
         })
     }
 
+    /// The store's writer under the fleet's load, on nodes with slow disks.
+    pub(super) fn writer(&self, bench: &Bench) -> Result<Vec<Point>> {
+        let adapter = writer::with_slow_disk(large_node(REPLICAS, self.shards, "")?);
+        let mut nodes = Nodes::form_from(bench, adapter, REPLICAS.try_into()?)?;
+        keeping_logs(&mut nodes.running, |nodes| {
+            let point = |devices| {
+                let title = format!("Slow disk, {devices} devices");
+                let load = workloads::waiting_fleet(devices, self.seconds);
+                Point::of(&sample(bench, &title, load, nodes)?)
+            };
+            writer::DEVICES.into_iter().map(point).collect()
+        })
+    }
+
     /// Nodes that have the fleet's users and rules, and have served it once. A first load also pays
     /// for the end of the import, and for tables and buffers that grow only once.
     fn fleet_cluster<'a>(&self, bench: &'a Bench, count: u32) -> Result<(Nodes<'a>, Sample)> {
@@ -308,15 +322,18 @@ pub(super) fn run_fleet_load(sizes: &Sizes) -> Result<()> {
     })
 }
 
-/// Nodes with the store's writer threads of a large machine.
 fn cluster<'a>(bench: &'a Bench, count: u32, shards: u32, config: &str) -> Result<Nodes<'a>> {
+    Nodes::form_from(bench, large_node(count, shards, config)?, count.try_into()?)
+}
+
+/// One of `count` nodes, with the store's writer threads of a large machine.
+fn large_node(count: u32, shards: u32, config: &str) -> Result<Adapter> {
     // Every shard leads equally many. The model adds the imbalance of the projected cluster.
     let partitions = 4 * shards * count;
-    let adapter = skein(&format!(
+    skein(&format!(
         "node.shards = {shards}\ncluster.partitions = {partitions}\n\
          store.writer_threads = 8{SHARED_CORES}{config}"
-    ))?;
-    Nodes::form_from(bench, adapter, count.try_into()?)
+    ))
 }
 
 /// Nodes with few buffers, which would hide the memory that grows with the fleet.
@@ -355,45 +372,21 @@ fn ping(nodes: &[Running], connect: Connect) -> Result<Cost> {
     })
 }
 
-fn is_store(pool: &str) -> bool {
-    pool.starts_with("store") || pool.starts_with("rocksdb")
-}
-
-/// The time of each pool's busiest thread per message of its node, except for the shards and the store.
-fn serial_us(series: &Series, nodes: u32) -> Vec<(String, f64)> {
-    let pools = series.samples[0].threads.pools().into_iter();
-    let time = |name| series.line(|it| it.pool(name).busiest).message_us * f64::from(nodes);
-    let others = pools.filter(|name| *name != SHARDS && !is_store(name));
-    others.map(|name| (name.to_owned(), time(name))).collect()
-}
-
-/// The same for the store, without flushes and compactions. Its writer gets a low priority, so that its group commits are as large as at its limit.
-fn store_us(bench: &Bench, nodes: &mut [Running], load: Load) -> Result<Vec<(String, f64)>> {
-    let pids: Vec<_> = nodes.iter().flat_map(Running::pids).collect();
-    let mut renice = Command::new("renice");
-    renice
-        .args(["19", "-p"])
-        .args(Threads::read(&pids).ids("store"));
-    command::run(&mut renice, Duration::from_mins(1), &bench.interrupt)?;
-    let sample = sample(bench, "Saturated store", load, nodes)?;
-    eprintln!(
-        "{:.0} messages per sync",
-        f64::from(REPLICAS) / sample.syncs
-    );
-    let busiest = |name| sample.threads.pool(name).busiest * f64::from(REPLICAS);
-    // The writer waits for its pool.
-    let waiting = |name| {
-        if name == "store" {
-            busiest("store-write")
-        } else {
-            0.0
-        }
+/// The time of each pool's busiest thread over the rate of its node, except for pools that have their own measurement.
+fn serial(series: &Series, nodes: u32) -> Vec<(String, Line)> {
+    let own = [
+        &[SHARDS, writer::WRITER, writer::POOL, FLUSH][..],
+        &COMPACTION,
+    ]
+    .concat();
+    let line = |name| {
+        let mut line = series.line(|it| it.pool(name).busiest);
+        line.message_us *= f64::from(nodes);
+        line
     };
-    let pools = sample.threads.pools().into_iter();
-    Ok(pools
-        .filter(|it| is_store(it) && *it != FLUSH && !COMPACTION.contains(it))
-        .map(|it| (it.to_owned(), busiest(it) + waiting(it)))
-        .collect())
+    let pools = series.samples[0].threads.pools().into_iter();
+    let others = pools.filter(|name| !own.contains(name));
+    others.map(|name| (name.to_owned(), line(name))).collect()
 }
 
 /// The costs over TCP, plus what TLS and QUIC add to a connection and to an unbatched message.

@@ -29,8 +29,8 @@ pub(super) struct Costs {
     pub(super) keep_alive_s: f64,
     pub(super) shard: Line,
     pub(super) ping_us: f64,
-    /// The threads that a larger node has no more of, each with its time per message of the node.
-    pub(super) serial_us: Vec<(String, f64)>,
+    /// The threads that a larger node has no more of, each with its time over the rate of the node.
+    pub(super) serial: Vec<(String, Line)>,
     /// Flushes and compactions per message, for all its copies. `None` if no message is stored.
     pub(super) table_us: Option<[f64; 2]>,
     /// A connected device, on all nodes together.
@@ -110,12 +110,6 @@ impl Fleet {
     }
 }
 
-impl Costs {
-    pub(super) fn busiest_serial(&self) -> Option<&(String, f64)> {
-        self.serial_us.iter().max_by(|a, b| a.1.total_cmp(&b.1))
-    }
-}
-
 impl Projection<'_> {
     /// The fewest nodes that have enough of these resources; `None` if no cluster does.
     pub(super) fn nodes(&self, resources: &[Resource], limits: Limits) -> Option<u32> {
@@ -123,13 +117,12 @@ impl Projection<'_> {
             resources.iter().all(|resource| match resource {
                 Resource::Memory => self.free_bytes(nodes, limits) >= 0.0,
                 Resource::Shards => self.shard_utilization(nodes) <= limits.cpu,
-                Resource::SerialThread => {
-                    let mut times = self.costs.serial_us.iter();
-                    times.all(|it| self.serial_utilization(nodes, it.1) <= limits.cpu)
-                }
+                Resource::SerialThread => self
+                    .busiest_serial(nodes)
+                    .is_none_or(|it| it.1 <= limits.cpu),
                 Resource::Compaction => {
                     let mut times = self.costs.table_us.into_iter().flatten();
-                    times.all(|it| self.serial_utilization(nodes, it) <= limits.cpu)
+                    times.all(|it| self.node_rate(nodes) * it / 1e6 <= limits.cpu)
                 }
             })
         })
@@ -173,13 +166,21 @@ impl Projection<'_> {
         led * remote(nodes) / remote(REPLICAS)
     }
 
-    fn serial_utilization(&self, nodes: u32, time_us: f64) -> f64 {
+    /// The busiest thread other than a shard, and the share of a core that it uses.
+    pub(super) fn busiest_serial(&self, nodes: u32) -> Option<(&str, f64)> {
+        let (rate, threads) = (self.node_rate(nodes), self.costs.serial.iter());
+        let shares = threads.map(|(name, line)| (name.as_str(), line.utilization(rate)));
+        shares.max_by(|a, b| a.1.total_cmp(&b.1))
+    }
+
+    /// The messages per second of one node's devices.
+    pub(super) fn node_rate(&self, nodes: u32) -> f64 {
         let mut share = 1.0 / f64::from(nodes);
         if self.costs.is_replicated {
             // Every node stores the retained will of every reconnect, at the cost of one copy of a message.
             share += 1.0 / f64::from(RECONNECT_EVERY * REPLICAS);
         }
-        share * self.fleet.messages_per_s * time_us / 1e6
+        share * self.fleet.messages_per_s
     }
 
     fn free_bytes(&self, nodes: u32, limits: Limits) -> f64 {
@@ -243,11 +244,28 @@ mod tests {
         assert_eq!(nodes(FLEET, &costs, HEADROOM), Some(35));
     }
 
+    fn serial(name: &str, fixed_us_per_s: f64, message_us: f64) -> (String, Line) {
+        let line = Line {
+            fixed_us_per_s,
+            message_us,
+        };
+        (name.to_owned(), line)
+    }
+
+    #[test]
+    fn a_serial_thread_pays_its_fixed_cost_once_at_any_rate() {
+        let costs = Costs {
+            serial: vec![serial("store", 150_000.0, 5.0)],
+            ..costs()
+        };
+        assert_eq!(nodes(FLEET, &costs, HEADROOM), Some(12));
+    }
+
     #[test]
     fn more_cores_do_not_relieve_a_serial_thread() {
         let costs = Costs {
             is_replicated: true,
-            serial_us: vec![("store".into(), 12.0), ("control".into(), 1.0)],
+            serial: vec![serial("store", 0.0, 12.0), serial("control", 0.0, 1.0)],
             ..costs()
         };
         for cores in [64, 128] {

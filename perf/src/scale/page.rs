@@ -5,9 +5,11 @@ use loadgen_report::units::Unit::{Bytes, BytesPerSecond, Count, Microseconds, Pe
 
 use super::measured::Measured;
 use super::model::{
-    AS_PUBLISHED, Costs, Fleet, HEADROOM, NODES_MAX, Projection, RESOURCES, Resource, WITH_ERRORS,
+    AS_PUBLISHED, Costs, Fleet, HEADROOM, NODES_MAX, Projection, REPLICAS, RESOURCES, Resource,
+    WITH_ERRORS,
 };
 use super::series::{Series, shard_time};
+use super::writer::{Point, SYNCS_PER_S};
 use crate::machine::Machine;
 
 /// The nodes that served clients in EMQ's test.
@@ -48,7 +50,15 @@ pub(super) fn write(fleet: Fleet, measured: &Measured, machine: &Machine) -> Str
     page.paragraph(machine.summary());
     page.table(unit_costs(fleet, &all));
     page.table(samples(&measured.series));
+    page.table(writer(&measured.writer));
     page.markdown()
+}
+
+/// The nodes that the store's writer needs, and its samples.
+pub(super) fn writer_only(fleet: Fleet, costs: &Costs, points: &[Point]) -> String {
+    let nodes = Projection { fleet, costs }.nodes(&[Resource::SerialThread], HEADROOM);
+    let table = writer(points).markdown();
+    format!("{table}\nNodes for the store's writer: {}\n", count(nodes))
 }
 
 impl<'a> Columns<'a> {
@@ -73,6 +83,16 @@ impl<'a> Columns<'a> {
         columns.sized_row("Its CPU usage", |it, nodes| {
             Share.format(it.shard_utilization(nodes))
         });
+        columns.sized_row("Rate of a node", |it, nodes| {
+            PerSecond.format(it.node_rate(nodes))
+        });
+        columns.sized_row(
+            "CPU usage of its busiest other thread",
+            |it, nodes| match it.busiest_serial(nodes) {
+                Some((name, share)) => format!("{name}, {}", Share.format(share)),
+                None => "-".to_owned(),
+            },
+        );
         columns
     }
 
@@ -164,12 +184,6 @@ fn unit_costs(fleet: Fleet, costs: &[Costs]) -> Table {
     columns.row("Shard time per ping", |it| {
         Microseconds.format(it.costs.ping_us)
     });
-    columns.row("Busiest other thread, per message", |it| {
-        match it.costs.busiest_serial() {
-            Some((name, time)) => format!("{name}, {}", Microseconds.format(*time)),
-            None => "-".to_owned(),
-        }
-    });
     for (at, label) in ["Flushes per message", "Compactions per message"]
         .into_iter()
         .enumerate()
@@ -189,6 +203,20 @@ fn unit_costs(fleet: Fleet, costs: &[Costs]) -> Table {
         Bytes.format(it.costs.status_bytes)
     });
     columns.table
+}
+
+fn writer(points: &[Point]) -> Table {
+    let mut table =
+        Table::new("Rate of a node|Copies per sync|Writer's time per message|Its CPU usage");
+    for point in points {
+        let cells = [
+            Count.format(point.messages_per_s * f64::from(REPLICAS) / SYNCS_PER_S),
+            Microseconds.format(point.message_us),
+            Share.format(point.us_per_s() / 1e6),
+        ];
+        table.row(PerSecond.format(point.messages_per_s), cells);
+    }
+    table
 }
 
 fn samples(all: &[Series]) -> Table {

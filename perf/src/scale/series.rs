@@ -30,7 +30,7 @@ pub(super) struct Series {
 impl Line {
     /// The least-squares line through points of a rate and its microseconds per second.
     /// Neither term is negative.
-    fn fit(points: &[(f64, f64)]) -> Self {
+    pub(super) fn fit(points: &[(f64, f64)]) -> Self {
         let mean = |term: &dyn Fn(&(f64, f64)) -> f64| {
             points.iter().map(term).sum::<f64>() / float(points.len() as u64)
         };

@@ -47,6 +47,20 @@ publish = {{ topic = "bench/${{i}}/${{r}}-${{s}}", qos = 1, size = 256, rate = {
     }
 }
 
+/// A closed loop of anonymous devices with persistent sessions, which a slow disk cannot overload.
+pub(super) fn waiting_fleet(devices: u32, seconds: u32) -> Load {
+    let workload = Workload {
+        devices,
+        consumers: CONSUMERS,
+        sessions: Sessions::Persistent,
+        variant: Variant::NewTopics,
+        // It only sets the rate of reconnects.
+        rate: 2 * devices,
+        seconds,
+    };
+    workload.closed_loop()
+}
+
 /// The load of `perf fleet` with persistent sessions, where each device logs in as its own user.
 pub(super) fn fleet(pace: fn(Workload) -> Load, rate: u32, seconds: u32) -> Result<Load> {
     let mut load = pace(Workload {
