@@ -242,7 +242,7 @@ mod tests {
         let text = table(&lines).markdown();
         for expected in [
             "| 60.0 µs | 3.00x | 300 µs | 5.00x |  | 10.0 µs, 20.0 µs |",
-            "| 4.00 µs | 4.00x | 2.00 µs | 0.500x |  | flashmq is not installed |",
+            "| 4.00 µs | 4.00x | 2.00 µs | 0.50x |  | flashmq is not installed |",
             "| failed: 3 lost |  |",
         ] {
             assert!(text.contains(expected), "{expected}\n{text}");

@@ -20,7 +20,7 @@ use crate::process::Group;
 const TIMEOUT: Option<Duration> = Some(Duration::from_secs(30));
 
 /// The options of OpenSSL's DTLS client. Rows give the listener this pre-shared key.
-/// The groups are named because a system may prefer P-384, which costs ten times as much.
+/// The groups are named because a system may prefer P-384, which costs several times as much.
 const DTLS_OPTIONS: &str =
     "-dtls1_2 -quiet -groups X25519:P-256 -psk_identity perf -psk 00112233445566778899aabbccddeeff";
 
