@@ -5,11 +5,10 @@ use loadgen_report::units::Unit::{Bytes, BytesPerSecond, Count, Microseconds, Pe
 
 use super::measured::Measured;
 use super::model::{
-    AS_PUBLISHED, Costs, Fleet, HEADROOM, NODES_MAX, Projection, REPLICAS, RESOURCES, Resource,
-    WITH_ERRORS,
+    AS_PUBLISHED, Costs, Fleet, HEADROOM, NODES_MAX, Projection, RESOURCES, Resource, WITH_ERRORS,
 };
 use super::series::{Series, shard_time};
-use super::writer::{Point, SYNCS_PER_S};
+use super::writer::Point;
 use crate::machine::Machine;
 
 /// The nodes that served clients in EMQ's test.
@@ -210,7 +209,7 @@ fn writer(points: &[Point]) -> Table {
         Table::new("Rate of a node|Copies per sync|Writer's time per message|Its CPU usage");
     for point in points {
         let cells = [
-            Count.format(point.messages_per_s * f64::from(REPLICAS) / SYNCS_PER_S),
+            Count.format(point.copies_per_sync),
             Microseconds.format(point.message_us),
             Share.format(point.us_per_s() / 1e6),
         ];

@@ -15,8 +15,8 @@ pub(super) const WRITER: &str = "store";
 /// The threads that write the parts of a large group.
 pub(super) const POOL: &str = "store-write";
 
-/// The group commits of a projected node. A faster disk gets more and smaller groups, but only while the writer has time for them.
-pub(super) const SYNCS_PER_S: f64 = 1_000.0;
+/// How long the writer of a projected node waits for its disk. The next group gathers meanwhile, and while the writer works.
+const SYNC_US: f64 = 1_000.0;
 
 /// The sizes of the measured fleets. Each device has one message in flight, so more devices make larger groups.
 pub(super) const DEVICES: [u32; 4] = [250, 500, 1_000, 2_000];
@@ -29,6 +29,7 @@ const SLOW_DISK: &str = "strace --follow-forks --seccomp-bpf --output=/dev/null 
 /// The writer of a projected node whose groups are as large as those of a sample.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Point {
+    pub(super) copies_per_sync: f64,
     /// Of the node's own devices. It also stores copies for other nodes.
     pub(super) messages_per_s: f64,
     pub(super) message_us: f64,
@@ -40,9 +41,11 @@ impl Point {
         ensure!(sample.syncs > 0.0, "the store did not sync");
         // The writer waits for its pool.
         let [own, pool] = [WRITER, POOL].map(|it| sample.threads.pool(it).busiest);
+        let (messages, message_us) = (1.0 / sample.syncs, (own + pool) * f64::from(REPLICAS));
         Ok(Self {
-            messages_per_s: SYNCS_PER_S / sample.syncs,
-            message_us: (own + pool) * f64::from(REPLICAS),
+            copies_per_sync: messages * f64::from(REPLICAS),
+            messages_per_s: messages / (messages * message_us + SYNC_US) * 1e6,
+            message_us,
         })
     }
 
@@ -60,14 +63,14 @@ pub(super) fn with_slow_disk(mut adapter: Adapter) -> Adapter {
 
 /// The writer's time over the rate of its node. Fails if the points are so close that noise would decide the slope.
 pub(super) fn line(points: &[Point]) -> Result<Line> {
-    let rates = points.iter().map(|it| it.messages_per_s);
+    let sizes = points.iter().map(|it| it.copies_per_sync);
     let (least, most) = (
-        rates.clone().fold(f64::MAX, f64::min),
-        rates.fold(0.0, f64::max),
+        sizes.clone().fold(f64::MAX, f64::min),
+        sizes.fold(0.0, f64::max),
     );
     ensure!(
         most >= 2.0 * least,
-        "the writer's groups stand only for {least:.0} to {most:.0} messages per second; is the machine busy?"
+        "the writer's groups have only {least:.0} to {most:.0} copies; is the machine busy?"
     );
     let points = points.iter().map(|it| (it.messages_per_s, it.us_per_s()));
     Ok(Line::fit(&points.collect::<Vec<_>>()))
@@ -91,7 +94,11 @@ mod tests {
         };
         assert!(line(&[point(100.0), point(130.0)]).is_err());
         let line = line(&[point(60.0), point(300.0)]).unwrap();
-        assert!((line.fixed_us_per_s - 100_000.0).abs() < 1e-3, "{line:?}");
-        assert!((line.message_us - 6.0).abs() < 1e-9, "{line:?}");
+        // Without messages, it would work for 100 µs in every 1,100.
+        assert!(
+            (line.fixed_us_per_s - 100_000.0 / 1.1).abs() < 1e-3,
+            "{line:?}"
+        );
+        assert!((line.message_us - 6.0 / 1.1).abs() < 1e-9, "{line:?}");
     }
 }
