@@ -23,7 +23,7 @@ pub(crate) const IN_SYNC_MIN: usize = 2;
 /// How often a leader with unfinished work probes silent followers and repeats its proposal.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long a leader waits for a follower to confirm a commit index, before it probes. Each way can take a heartbeat's interval.
+/// How long a leader waits for a follower to confirm a commit index, before it probes. Sending it can take a heartbeat's interval.
 pub(crate) const COMMIT_NOTICE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Unsent bytes of a channel. Full: log entries and claim reports wait. Proxied connections have their own windows.

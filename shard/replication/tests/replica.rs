@@ -103,22 +103,16 @@ fn the_commit_index_travels_later_and_holds_up_no_entry() {
     };
     assert_eq!(timeout(&mut leader, 2), []);
     let mut out = Vec::new();
-    let now = Instant::from_secs(2);
+    let now = Instant::from_secs(3);
     leader.append(Bytes::new(), now, &mut out).unwrap();
     assert!(matches!(&out[1], Output::Replicate(.., indexes) if !indexes.is_empty()));
 
     let mut follower = follower(&new_map(1, 2));
     feed(&mut follower, log_from_leader(1, &[1]));
-    feed(&mut follower, Input::Synced(WriteId(0)));
-    let mut answer = || feed(&mut follower, Input::Message(member(1), notice.clone()));
-    assert!(matches!(
-        answer()[..],
-        [Output::Apply(_), Output::SendLater(..)]
-    ));
-    assert!(
-        matches!(answer()[..], [Output::Send(..)]),
-        "a repetition is a probe"
-    );
+    assert!(applies(&feed(
+        &mut follower,
+        Input::Message(member(1), notice.clone())
+    )));
 }
 
 #[test]

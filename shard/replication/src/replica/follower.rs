@@ -64,20 +64,14 @@ impl Follower {
         if has_new_entries && after < self.matched.max(log.committed()) {
             return;
         }
-        // The leader knows this position already, or asks again.
-        let is_notice = entries.is_empty()
-            && (previous, previous) == (self.matched, log.synced())
-            && header.committed.min(previous) > log.committed();
         self.matched = self.matched.max(previous + entries.len() as u64);
         entries.drain(..known);
         if has_new_entries {
             log.write(after, entries, out);
         }
         log.commit(header.committed.min(self.matched), out);
-        if is_notice {
-            out.push(Output::SendLater(member, self.position(log)));
-        } else if !has_new_entries {
-            // New entries are acknowledged when they are synced.
+        // New entries are acknowledged when they are synced.
+        if !has_new_entries {
             self.acknowledge(log, out);
         }
     }
@@ -117,15 +111,12 @@ impl Follower {
     }
 
     pub(super) fn acknowledge(&self, log: &Log, out: &mut Vec<Output>) {
-        out.push(Output::Send(self.leader.member, self.position(log)));
-    }
-
-    fn position(&self, log: &Log) -> Message {
-        Message::Ack {
+        let ack = Message::Ack {
             epoch: self.leader.epoch,
             matched: self.matched,
             synced: self.matched.min(log.synced()),
             committed: log.committed(),
-        }
+        };
+        out.push(Output::Send(self.leader.member, ack));
     }
 }

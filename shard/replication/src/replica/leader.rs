@@ -79,7 +79,7 @@ impl Leadership {
     }
 
     pub(super) fn append(
-        &self,
+        &mut self,
         data: Bytes,
         log: &mut Log,
         out: &mut Vec<Output>,
@@ -96,6 +96,10 @@ impl Leadership {
             epoch,
             "a leader serves only after a commit in its own epoch"
         );
+        if self.is_settled(log) {
+            // The followers get a whole interval for this entry before they are probed.
+            self.retry_at = None;
+        }
         log.write(log.last(), vec![Entry { epoch, data }], out);
         Ok(())
     }
