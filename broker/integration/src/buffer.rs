@@ -7,6 +7,7 @@ mod merge;
 mod partitioned;
 mod quarantine;
 mod queue;
+mod releases;
 mod tail;
 
 use core::ops::ControlFlow;
@@ -24,6 +25,7 @@ use wire_message::ShardId;
 
 use self::quarantine::Quarantine;
 pub(crate) use self::queue::Queue;
+use self::releases::Releases;
 use crate::lock;
 
 /// Begins the name of the buffer with the dead letters of an action or a rule.
@@ -60,6 +62,7 @@ struct Backing {
     first_reported: SetOnce<u64>,
     /// The position of the next entry, in any buffer.
     next_position: AtomicU64,
+    releases: Mutex<Releases>,
     released: Notify,
     quarantine: Quarantine,
     /// The number of shards, if this is a cluster node, whose buffers are stored in partitions.
@@ -165,9 +168,13 @@ impl Buffers {
         let queues: Vec<_> = lock(&self.queues).values().cloned().collect();
         let shards = self.backing.shards.get().copied().unwrap_or(1);
         let mut by_shard = vec![Vec::new(); shards];
+        by_shard[0].extend(
+            lock(&self.backing.releases)
+                .trigger()
+                .map(|it| (Number(0), it)),
+        );
         for queue in queues {
-            let mut finished = lock(&queue.partitioned.merge).take_finished();
-            finished.push((Number(0), queue.local.take_finished()));
+            let finished = lock(&queue.partitioned.merge).take_finished();
             for (term, positions) in finished {
                 let shard = usize::from(term.partition().unwrap_or(0)) % shards;
                 for positions in positions.chunks(RELEASED_MAX) {

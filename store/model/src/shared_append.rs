@@ -13,6 +13,8 @@ const CLAIMED: u8 = 1;
 const CONFIRMED: u8 = 2;
 /// Its shard must hear of the confirmation.
 const AWAITED: u8 = 4;
+/// It is confirmed, but its batch must still reach the store.
+const BARRIER: u8 = 8;
 
 /// No position has all bits set.
 const NO_POSITION: u64 = u64::MAX;
@@ -76,10 +78,12 @@ impl SharedAppend {
         self.flags.fetch_or(CLAIMED, AcqRel) & CONFIRMED == 0
     }
 
-    /// Marks it as finished by its action.
+    /// Marks it as finished by its action. If it `is_barrier`, it is not written either, but its batch is durable only with the
+    /// deletions of the entries that were finished before.
     #[must_use]
-    pub fn confirm(&self) -> Confirmation {
-        let flags = self.flags.fetch_or(CONFIRMED, AcqRel);
+    pub fn confirm(&self, is_barrier: bool) -> Confirmation {
+        let barrier = if is_barrier { BARRIER } else { 0 };
+        let flags = self.flags.fetch_or(CONFIRMED | barrier, AcqRel);
         Confirmation {
             needs_release: flags & CLAIMED != 0,
             awaited_by: self.offered_by.filter(|_| flags & AWAITED != 0),
@@ -90,6 +94,12 @@ impl SharedAppend {
     #[must_use]
     pub fn is_confirmed(&self) -> bool {
         self.flags.load(Acquire) & CONFIRMED != 0
+    }
+
+    /// Whether its shard may drop it from its batch.
+    #[must_use]
+    pub fn needs_no_store(&self) -> bool {
+        self.flags.load(Acquire) & (CONFIRMED | BARRIER) == CONFIRMED
     }
 
     /// Has a later confirmation wake its shard. Returns false if it is confirmed already.
@@ -120,15 +130,15 @@ mod tests {
     #[test]
     fn an_entry_is_released_exactly_if_it_is_written() {
         let (early, late) = (entry(), entry());
-        assert!(!early.confirm().needs_release && !early.claim());
-        assert!(late.claim() && late.confirm().needs_release);
+        assert!(!early.confirm(false).needs_release && !early.claim());
+        assert!(late.claim() && late.confirm(false).needs_release);
     }
 
     #[test]
     fn a_shard_either_sees_the_confirmation_or_is_woken() {
         let (early, late) = (entry(), entry());
-        assert_eq!(early.confirm().awaited_by, None);
+        assert_eq!(early.confirm(false).awaited_by, None);
         assert!(!early.await_confirmation() && late.await_confirmation());
-        assert_eq!(late.confirm().awaited_by, SHARD);
+        assert_eq!(late.confirm(false).awaited_by, SHARD);
     }
 }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use store_model::{BufferKey, Number, SharedAppend, VisitBuffer, measure_buffers, walk_buffer};
+use store_model::{
+    BufferKey, Number, Release, SharedAppend, VisitBuffer, measure_buffers, walk_buffer,
+};
 
 use crate::view::View;
 use crate::{ReadError, Store};
@@ -11,12 +13,14 @@ use crate::{ReadError, Store};
 pub type AppendListener = Box<dyn Fn(AppendEvent<'_>) + Send + Sync>;
 
 /// What the writer tells its [`AppendListener`] about the entries outside any partition.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub enum AppendEvent<'a> {
     /// The first event. All entries so far are written, at positions below this one.
     Attached(Number),
     /// These entries are written next. The listener [places](SharedAppend::place) either all entries or none.
     Writing(&'a [Arc<SharedAppend>]),
+    /// The listener may add deletions to a group that has an entry or a release.
+    Releasing(&'a mut Vec<Release>),
     /// These entries can be read, unless they were confirmed before.
     Written(&'a [Arc<SharedAppend>]),
 }

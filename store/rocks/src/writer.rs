@@ -50,6 +50,7 @@ struct Collected {
     is_urgent: bool,
     /// Its entries for action buffers outside any partition.
     appends: Vec<Arc<SharedAppend>>,
+    has_release: bool,
 }
 
 /// Writes and syncs groups, dispatches reads and notifies shards.
@@ -178,6 +179,14 @@ impl<D: Disk> Writer<D> {
         if batches == 0 {
             return false;
         }
+        if gathered.has_release || !gathered.appends.is_empty() {
+            let mut releases = Vec::new();
+            self.report(AppendEvent::Releasing(&mut releases));
+            for release in releases {
+                self.encoder
+                    .apply(&Operation::Release(Box::new(release)), group);
+            }
+        }
         self.encoder.finish_group(group);
         if self.committer.commit(group, sync) {
             if !gathered.appends.is_empty() {
@@ -210,10 +219,12 @@ impl<D: Disk> Writer<D> {
         }
     }
 
-    /// Adds the buffer entries among `operations` to `appends`, and lets the listener place them.
-    fn collect_appends(&self, operations: &[Operation], appends: &mut Vec<Arc<SharedAppend>>) {
+    /// Adds the buffer entries among `operations` to the group, and lets the listener place them.
+    fn collect_appends(&self, operations: &[Operation], collected: &mut Collected) {
+        let appends = &mut collected.appends;
         let first = appends.len();
         for operation in operations {
+            collected.has_release |= matches!(operation, Operation::Release(_));
             if let Operation::Append(entry) = operation {
                 appends.push(Arc::clone(entry));
             }
@@ -258,7 +269,7 @@ impl<D: Disk> Writer<D> {
                                 self.encoder.finish_group(group);
                                 group.mark_boundary();
                             }
-                            self.collect_appends(&batch.operations, &mut collected.appends);
+                            self.collect_appends(&batch.operations, collected);
                             for operation in &batch.operations {
                                 self.database.note_range_deletion(operation);
                                 self.gc.note(operation);

@@ -25,6 +25,9 @@ impl Buffers {
                     queue.appended.send_replace(());
                 }
             }
+            AppendEvent::Releasing(releases) => {
+                releases.extend(lock(&self.backing.releases).take());
+            }
             AppendEvent::Writing(_) if is_partitioned => {}
             AppendEvent::Writing(entries) => self.place(entries),
             AppendEvent::Written(entries) if is_partitioned => self.add_each(

@@ -12,6 +12,7 @@ use store_model::{Append, BufferKey, Number, SharedAppend};
 
 use super::Queue;
 use super::entries::{Page, first_within, or_empty, read_numbers, shared_entry, to_entry};
+use super::releases::Finished;
 use super::tail::Tail;
 use crate::{blocking, lock};
 
@@ -34,13 +35,18 @@ struct Recent {
 struct State {
     /// The entries before this position have been read at least once.
     read_below: u64,
-    /// The charged bytes of those that are read and not finished, by position.
-    unreleased: BTreeMap<u64, u64>,
-    /// Finished entries that the store still has.
-    finished: Vec<Number>,
+    /// Those that are read and not finished, by position.
+    unreleased: BTreeMap<u64, Unreleased>,
     /// The entries themselves, on a node without a store.
     memory: BTreeMap<u64, Entry>,
     next_in_memory: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Unreleased {
+    /// Its charged bytes.
+    cost: u64,
+    order_key: u64,
 }
 
 impl Local {
@@ -79,11 +85,6 @@ impl Local {
         let state = lock(&self.state);
         state.unreleased.range(..below).map(|it| *it.0).collect()
     }
-
-    /// The finished entries that the store still has.
-    pub(super) fn take_finished(&self) -> Vec<Number> {
-        core::mem::take(&mut lock(&self.state).finished)
-    }
 }
 
 impl Queue {
@@ -101,7 +102,7 @@ impl Queue {
                 let mut costs = state
                     .unreleased
                     .range(from..)
-                    .map(|(at, cost)| (*at, *cost));
+                    .map(|(at, it)| (*at, it.cost));
                 let positions = first_within(costs.clone(), max_entries, max_bytes);
                 let is_all = costs.next_back().map(|it| it.0) == positions.last().copied();
                 (positions, is_all, from.max(state.read_below))
@@ -213,9 +214,10 @@ impl Queue {
                 let mut state = lock(&self.local.state);
                 for entry in &entries {
                     if entry.position >= state.read_below {
+                        let (cost, order_key) = (BufferLevel::cost(entry.output.len()), entry.key);
                         state
                             .unreleased
-                            .insert(entry.position, BufferLevel::cost(entry.output.len()));
+                            .insert(entry.position, Unreleased { cost, order_key });
                         state.read_below = entry.position + 1;
                     }
                 }
@@ -256,34 +258,38 @@ impl Queue {
     pub(super) fn finish_local(&self, positions: &[u64]) -> bool {
         let state = &mut *lock(&self.local.state);
         let (mut count, mut bytes, mut shards) = (0, 0, BTreeSet::new());
-        let mut recent = lock(&self.local.recent);
+        let (mut recent, mut releases) = (lock(&self.local.recent), lock(&self.backing.releases));
         for position in positions {
-            let Some(cost) = state.unreleased.remove(position) else {
+            let Some(Unreleased { cost, order_key }) = state.unreleased.remove(position) else {
                 continue;
             };
             (count, bytes) = (count + 1, bytes + cost);
-            let confirmation = recent.unwritten.remove(position).map(|it| it.confirm());
-            shards.extend(confirmation.and_then(|it| it.awaited_by));
-            if state.memory.remove(position).is_none()
-                && confirmation.is_none_or(|it| it.needs_release)
-            {
-                state.finished.push(Number(*position));
+            if state.memory.remove(position).is_none() {
+                let unwritten = recent.unwritten.remove(position);
+                let entry = Finished {
+                    position: Number(*position),
+                    order_key,
+                    unwritten: unwritten.as_deref(),
+                };
+                shards.extend(releases.finish(&self.name, entry));
             }
         }
-        drop(recent);
+        let needs_group = releases.trigger().is_some();
+        drop((recent, releases));
         self.level.remove(count, bytes);
         if let Some((store, _)) = self.backing.store.get() {
             for shard in shards {
                 store.offers().wake(shard);
             }
         }
-        !state.finished.is_empty()
+        needs_group
     }
 
     /// Stops counting an entry that has been read. Returns its number in the store.
     pub(super) fn forget_local(&self, position: u64) -> Option<Number> {
         let state = &mut *lock(&self.local.state);
-        self.level.remove(1, state.unreleased.remove(&position)?);
+        self.level
+            .remove(1, state.unreleased.remove(&position)?.cost);
         Some(Number(position))
     }
 }

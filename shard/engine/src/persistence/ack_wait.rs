@@ -62,8 +62,10 @@ impl AckWait {
     /// waits for begins a wait.
     pub(super) fn add(&mut self, batch: &Batch, now: Instant) -> bool {
         let is_first = self.waiting.is_empty();
-        let added =
-            Unacknowledged::of(batch, now).filter(|it| !is_first || batch.urgent && !it.is_empty());
+        if is_first && !batch.urgent {
+            return false;
+        }
+        let added = Unacknowledged::of(batch, now).filter(|it| !is_first || !it.is_empty());
         added
             .map(|it| self.waiting.push_back(it.awaited()))
             .is_some()
@@ -151,8 +153,9 @@ impl AckWait {
         self.sync_time = (self.sync_time * 3 + took) / 4;
         if sample.is_empty() {
             self.note_quick();
-        } else {
-            self.note_late();
+        } else if !self.is_worthwhile() {
+            // Otherwise the waits themselves show who is late.
+            self.give_up();
         }
     }
 }

@@ -5,7 +5,7 @@ use store_model::{Enqueue, Operation};
 /// Drops the buffer entries that their actions have confirmed, and returns their number.
 pub(super) fn drop_confirmed_entries(operations: &mut Vec<Operation>) -> u64 {
     let before = operations.len();
-    operations.retain(|it| !matches!(it, Operation::Append(entry) if entry.is_confirmed()));
+    operations.retain(|it| !matches!(it, Operation::Append(entry) if entry.needs_no_store()));
     (before - operations.len()) as u64
 }
 

@@ -48,6 +48,7 @@ fn entries_stay_in_order_until_they_are_released() {
                 entry.place(Number(next.fetch_add(10, Relaxed)));
             }
         }
+        AppendEvent::Releasing(_) => {}
         AppendEvent::Written(entries) => _ = told.send(entries.to_vec()),
     }));
     // The listener takes effect with the next group.
@@ -89,10 +90,32 @@ fn an_entry_that_its_action_has_confirmed_is_not_written() {
     let folder = crate::file_locks::tempdir().expect("the disk is writable");
     let (store, mut ports) = start(folder.path(), 1, Settings::default());
     let confirmed = SharedAppend::new(entry("a", b"1"), None);
-    assert!(!confirmed.confirm().needs_release);
+    assert!(!confirmed.confirm(false).needs_release);
     let operations = vec![Operation::Append(confirmed.into()), append("a", b"2")];
     write(&mut ports[0], 1, operations);
     assert_eq!(entries(&store, "a").1, b"2");
+}
+
+#[test]
+fn a_barrier_is_durable_with_the_deletions_that_wait() {
+    let folder = crate::file_locks::tempdir().expect("the disk is writable");
+    let (store, mut ports) = start(folder.path(), 1, Settings::default());
+    write(&mut ports[0], 1, vec![append("a", b"1")]);
+    let release = Release {
+        action: "a".into(),
+        positions: entries(&store, "a").0,
+    };
+    store.on_append(Box::new(move |event| {
+        if let AppendEvent::Releasing(releases) = event {
+            releases.push(release.clone());
+        }
+    }));
+    write(&mut ports[0], 2, Vec::new());
+    assert_eq!(entries(&store, "a").1, b"1");
+    let barrier = SharedAppend::new(entry("a", b"2"), None);
+    assert!(!barrier.confirm(true).needs_release && !barrier.needs_no_store());
+    write(&mut ports[0], 3, vec![Operation::Append(barrier.into())]);
+    assert_eq!(entries(&store, "a").1, b"");
 }
 
 #[test]

@@ -591,7 +591,7 @@ fn an_entry_is_durable_without_the_store_once_a_quick_action_has_confirmed_it() 
         idle.journal.request_sync();
         let is_awaited = round == QUICK_BATCHES_MIN;
         assert_eq!(idle.turn(), (usize::from(!is_awaited), None));
-        assert_eq!(entry.confirm().awaited_by, Some(ShardId(3)));
+        assert_eq!(entry.confirm(false).awaited_by, Some(ShardId(3)));
         idle.journal.note_confirmations(idle.now);
         if !is_awaited {
             idle.sync();
@@ -606,7 +606,7 @@ fn an_entry_that_its_action_does_not_confirm_in_time_is_synced() {
     let entries = [(); 2].map(|()| offer(&mut idle.journal));
     idle.journal.request_sync();
     assert_eq!(idle.turn(), (0, None));
-    assert!(!entries[0].confirm().needs_release);
+    assert!(!entries[0].confirm(false).needs_release);
     idle.journal.note_confirmations(idle.now);
     assert_eq!(idle.turn(), (0, None));
     idle.now = idle.journal.next_timeout().unwrap();
@@ -623,6 +623,6 @@ fn an_offered_entry_that_nothing_waits_for_lingers_and_wakes_no_shard() {
     let mut journal = journal();
     let entry = offer(&mut journal);
     assert!(submitted(&mut journal).is_empty());
-    assert_eq!(entry.confirm().awaited_by, None);
+    assert_eq!(entry.confirm(false).awaited_by, None);
     assert!(submitted_at(&mut journal, 100)[0].operations.is_empty());
 }
