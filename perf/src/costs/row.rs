@@ -20,7 +20,7 @@ pub(super) struct Catalogue {
 
 /// A row before its size and its placeholders are known.
 pub(super) struct Template {
-    /// The row at size 1, for the fields that have no placeholders.
+    /// The row at size 2, the least that makes a burst, for the fields that have no placeholders.
     pub(super) head: Row,
     table: Table,
 }
@@ -106,7 +106,7 @@ impl Catalogue {
                 table = model.table.clone().into_iter().chain(table).collect();
             }
             let head =
-                fill(&table, 1, &Values::default()).with_context(|| format!("row {name}"))?;
+                fill(&table, 2, &Values::default()).with_context(|| format!("row {name}"))?;
             rows.push(Template { head, table });
         }
         Ok(Self { configs, rows })
