@@ -1,6 +1,7 @@
 //! Run-time changes. They override the file, and the environment overrides them.
 
 use core::fmt;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
@@ -281,24 +282,24 @@ pub fn is_at_or_below(key: &str, of: &str) -> bool {
 /// As JSON, for [`Changes::parse`].
 impl fmt::Display for Changes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let quoted = |text: &str| serde_json::to_string(text).map_err(|_| fmt::Error);
-        let mut separator = "";
-        f.write_str("{")?;
-        for (key, change) in &self.0 {
-            let (key, at, by) = (quoted(key)?, quoted(&change.at)?, quoted(&change.by)?);
-            write!(
-                f,
-                "{separator}\n  {key}: {{\n    \"at\": {at},\n    \"by\": {by},\n"
-            )?;
-            match change.scope {
-                Scope::Inherited => {}
-                Scope::Node => writeln!(f, r#"    "scope": "node","#)?,
-                Scope::Cluster(lineage) => writeln!(f, r#"    "scope": "cluster:{lineage:x}","#)?,
+        let objects = self.0.iter().map(|(key, change)| {
+            let scope: Option<Cow<'_, str>> = match change.scope {
+                Scope::Inherited => None,
+                Scope::Node => Some("node".into()),
+                Scope::Cluster(lineage) => Some(format!("cluster:{lineage:x}").into()),
+            };
+            let mut object = BTreeMap::new();
+            object.insert("at", Cow::Borrowed(change.at.as_str()));
+            object.insert("by", Cow::Borrowed(change.by.as_str()));
+            object.insert("value", Cow::Borrowed(change.value.as_str()));
+            if let Some(scope) = scope {
+                object.insert("scope", scope);
             }
-            write!(f, "    \"value\": {}\n  }}", quoted(&change.value)?)?;
-            separator = ",";
-        }
-        f.write_str(if self.0.is_empty() { "}\n" } else { "\n}\n" })
+            (key, object)
+        });
+        let all: BTreeMap<_, _> = objects.collect();
+        let text = serde_json::to_string_pretty(&all).map_err(|_| fmt::Error)?;
+        writeln!(f, "{text}")
     }
 }
 
