@@ -90,7 +90,13 @@ impl Producer {
     /// Sends entries until some pass to another node. The lanes then drop all that they hold, to be read again.
     async fn run_lanes(self: &Arc<Self>, run_guard: &Arc<OwnedMutexGuard<()>>) {
         let revoked = self.window.revoked();
-        let mut lanes = Vec::new();
+        // The reader shares a task with the lanes. Tokio wakes another thread once four tasks have woken each other in a row.
+        let (reader, guard) = (Arc::clone(self), Arc::clone(run_guard));
+        let reader = async move {
+            let _run_guard = guard;
+            reader.distribute().await;
+        };
+        let mut lanes = vec![reader.boxed()];
         for index in 0..self.lanes.len() {
             let (producer, run_guard) = (Arc::clone(self), Arc::clone(run_guard));
             let lane = async move {
@@ -102,7 +108,6 @@ impl Producer {
         let mut groups = Groups::default();
         tokio::select! {
             () = groups.run(lanes) => {}
-            () = self.distribute() => {}
             () = revoked => {}
         }
         groups.shutdown().await;
