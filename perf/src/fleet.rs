@@ -3,7 +3,7 @@
 pub(crate) mod case;
 pub(crate) mod comparison;
 mod emqx;
-mod flashmq;
+pub(crate) mod flashmq;
 mod mosquitto;
 pub(crate) mod sample;
 mod system_calls;

@@ -24,6 +24,7 @@ use crate::bench::{Bench, on_last_cpu, skein, temp_dir};
 use crate::build::BROKER;
 use crate::cluster::nodes::Nodes;
 use crate::command;
+use crate::fleet::flashmq;
 use crate::metrics::Metrics;
 use crate::process::{Running, certificate};
 use crate::statistics::median;
@@ -37,7 +38,10 @@ const WAIT_MAX: Duration = Duration::from_mins(1);
 /// A broker has finished its work when it takes less than a twentieth of this time on a CPU.
 const QUIET_TIME: Duration = Duration::from_millis(25);
 
-/// How long to wait for that. Some rows never get there.
+/// How long Skein holds a write that nothing waits for.
+const LINGER: Duration = Duration::from_millis(100);
+
+/// How long to wait for a quiet broker. Some rows never get there.
 const SETTLE_MAX: Duration = Duration::from_secs(2);
 
 /// An installed broker, with the configuration that all rows share.
@@ -159,6 +163,9 @@ impl Trial<'_> {
             self.nodes = mem::take(&mut self.cluster.insert(cluster).running);
         } else if self.row.shards > 1 {
             self.nodes.push(start()?);
+            if adapter.name == flashmq::NAME {
+                flashmq::pin(&self.nodes[0], interrupt)?;
+            }
         } else {
             self.nodes.push(on_last_cpu(start)?);
         }
@@ -216,6 +223,10 @@ impl Trial<'_> {
                 let interrupt = &self.bench.interrupt;
                 let result = interrupt.wait_for("the server to store all", WAIT_MAX, has_all);
                 result.map_err(|error| anyhow!("{error:#}\n{}", self.nodes[0].log_tail()))?;
+            }
+            if round + 1 == self.row.rounds {
+                // The next round would have counted this work.
+                thread::sleep(LINGER);
             }
             let after = self.settled_cpu_time();
             self.record(after.saturating_sub(before).as_secs_f64() / f64::from(units))?;

@@ -13,7 +13,7 @@ use crate::command;
 use crate::interrupt::Interrupt;
 use crate::process::Running;
 
-pub(super) const NAME: &str = "flashmq";
+pub(crate) const NAME: &str = "flashmq";
 const WORKERS: &str = "FlashMQ T";
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -29,7 +29,7 @@ pub(super) fn with_threads(threads: u32) -> Result<Adapter> {
 
 /// Pins each of several workers to its own CPU. A worker wakes another while it holds a lock that
 /// the other one polls, so on a shared CPU the other one spins until its time slice ends.
-pub(super) fn pin(broker: &Running, interrupt: &Interrupt) -> Result<()> {
+pub(crate) fn pin(broker: &Running, interrupt: &Interrupt) -> Result<()> {
     broker.settle();
     let threads = Threads::read(&broker.pids());
     let workers = threads.ids(WORKERS);
