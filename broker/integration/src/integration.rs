@@ -263,7 +263,7 @@ impl Integration {
         self.plugins().stop().await;
         if let Some(broker) = self.0.broker.get() {
             self.0.buffers.flush(broker).await;
-            // The shards have taken the removals when they answer.
+            // The shards have passed the removals on to the store when they answer.
             broker.snapshot().await;
         }
     }

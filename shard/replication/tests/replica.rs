@@ -109,10 +109,8 @@ fn the_commit_index_travels_later_and_holds_up_no_entry() {
 
     let mut follower = follower(&new_map(1, 2));
     feed(&mut follower, log_from_leader(1, &[1]));
-    assert!(applies(&feed(
-        &mut follower,
-        Input::Message(member(1), notice.clone())
-    )));
+    let answer = feed(&mut follower, Input::Message(member(1), notice.clone()));
+    assert!(matches!(answer[..], [Output::Apply(_), Output::Send(..)]));
 }
 
 #[test]

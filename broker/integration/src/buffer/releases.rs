@@ -13,7 +13,7 @@ use wire_message::ShardId;
 /// Order keys share this many slots. A collision only costs a needless barrier.
 const KEY_SLOTS: u64 = 4096;
 
-/// Bounded by what the actions finish until the store's next group, which follows within milliseconds.
+/// It has the entries that are finished until the store's next group. While the store takes none, the size of the buffers bounds it.
 #[derive(Debug, Default)]
 pub(super) struct Releases {
     waiting: BTreeMap<Arc<str>, Vec<Number>>,
