@@ -4,14 +4,15 @@
 mod tests;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use shard_replication::PARTITIONS_MAX;
 use store_model::limits::{
     BATCH_OPERATIONS_MAX, PENDING_READS_MAX, REQUESTS_MAX, UNPOOLED_BYTES_MAX,
 };
 use store_model::{
-    Batch, DiskPressure, Enqueue, EntryPlace, Number, Numbers, Operation, Sequence, StoreState,
-    StreamWrite, WallClock,
+    Batch, DiskPressure, Enqueue, EntryPlace, Number, Numbers, Operation, Sequence, SharedAppend,
+    StoreState, StreamWrite, WallClock,
 };
 use wire_message::{Instant, ShardId};
 
@@ -61,6 +62,8 @@ pub(crate) struct Journal {
     ack_wait: AckWait,
     /// The batches that have become durable without the store, which numbers only the others.
     bypassed: u64,
+    /// Whether an entry has ever been offered to an action, so that batches may have confirmed ones.
+    has_offered: bool,
     /// The number of atomic sections that have begun and not ended.
     atomic_depth: u8,
     /// Whether the last batch is to be synced at once.
@@ -102,6 +105,7 @@ impl Journal {
             is_open: false,
             ack_wait: AckWait::new(pacer.interval()),
             bypassed: 0,
+            has_offered: false,
             pacer,
             atomic_depth: 0,
             is_last_urgent: false,
@@ -199,6 +203,12 @@ impl Journal {
         let batch = self.batches.back_mut().expect("a batch is open");
         batch.operations.push(operation);
         batch.sequence
+    }
+
+    /// Appends an entry of an action buffer.
+    pub(crate) fn push_entry(&mut self, entry: Arc<SharedAppend>) {
+        self.has_offered |= entry.offered_by.is_some();
+        self.push(Operation::Append(entry));
     }
 
     /// Records that a consumer has acknowledged an entry. Returns false unless that has removed it from a waiting batch.
@@ -426,7 +436,9 @@ impl Journal {
         let mut batch = self.batches.pop_front()?;
         self.capacity_hint = batch.operations.len();
         submitted.skipped += drop_removed_entries(&mut batch.operations);
-        submitted.skipped += drop_confirmed_entries(&mut batch.operations);
+        if self.has_offered {
+            submitted.skipped += drop_confirmed_entries(&mut batch.operations);
+        }
         Some(batch)
     }
 

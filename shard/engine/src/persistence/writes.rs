@@ -49,7 +49,7 @@ impl Persistence {
         if is_offered {
             self.offers.push(Arc::clone(&entry));
         }
-        self.push(Operation::Append(entry));
+        self.journal.push_entry(entry);
     }
 
     /// Writes `operations` once `waits` is durable.

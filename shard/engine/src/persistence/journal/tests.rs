@@ -579,7 +579,7 @@ fn offer(journal: &mut Journal) -> Arc<SharedAppend> {
         output: Box::default(),
     };
     let entry = Arc::new(SharedAppend::new(append, Some(ShardId(3))));
-    journal.push(Operation::Append(Arc::clone(&entry)));
+    journal.push_entry(Arc::clone(&entry));
     entry
 }
 
