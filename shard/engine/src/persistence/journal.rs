@@ -62,8 +62,8 @@ pub(crate) struct Journal {
     ack_wait: AckWait,
     /// The batches that have become durable without the store, which numbers only the others.
     bypassed: u64,
-    /// Whether an entry has ever been offered to an action, so that batches may have confirmed ones.
-    has_offered: bool,
+    /// The entries that have been offered to actions. Without any, no batch has a confirmed one.
+    offered: u64,
     /// The number of atomic sections that have begun and not ended.
     atomic_depth: u8,
     /// Whether the last batch is to be synced at once.
@@ -105,7 +105,7 @@ impl Journal {
             is_open: false,
             ack_wait: AckWait::new(pacer.interval()),
             bypassed: 0,
-            has_offered: false,
+            offered: 0,
             pacer,
             atomic_depth: 0,
             is_last_urgent: false,
@@ -207,7 +207,7 @@ impl Journal {
 
     /// Appends an entry of an action buffer.
     pub(crate) fn push_entry(&mut self, entry: Arc<SharedAppend>) {
-        self.has_offered |= entry.offered_by.is_some();
+        self.offered += u64::from(entry.offered_by.is_some());
         self.push(Operation::Append(entry));
     }
 
@@ -436,7 +436,7 @@ impl Journal {
         let mut batch = self.batches.pop_front()?;
         self.capacity_hint = batch.operations.len();
         submitted.skipped += drop_removed_entries(&mut batch.operations);
-        if self.has_offered {
+        if self.offered > 0 {
             submitted.skipped += drop_confirmed_entries(&mut batch.operations);
         }
         Some(batch)
