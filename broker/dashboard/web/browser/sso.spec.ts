@@ -33,6 +33,8 @@ async function story(page: Page, nodes: Broker[], startProvider: typeof startOid
     await page.context().addCookies([{ name: "proxy_login", value: "yes", url }]);
   }
   async function logIn(username: string) {
+    // The balancer refuses the page's requests while the cookies are being reset.
+    await button(page, SSO).waitFor();
     await resetCookies();
     await button(page, SSO).click();
     await button(page, "Sign In").waitFor(SLOW_PROVIDER);
