@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBRecoveryMode, Direction, ErrorKind,
-    IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
+    BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBRecoveryMode, ErrorKind, Options,
+    ReadOptions, WriteBatch, WriteOptions,
 };
 use store_model::Visit;
 use thiserror::Error;
@@ -166,14 +166,18 @@ impl KvTable {
     ///
     /// [`KvTableError`]; some entries may have been visited.
     pub fn walk(&self, after: &[u8], visit: &mut Visit<'_>) -> Result<(), KvTableError> {
-        let from = IteratorMode::From(after, Direction::Forward);
-        for entry in self.rocks.iterator(from) {
-            let (key, value) = entry.map_err(|error| self.failed(error))?;
-            if *key != *after && visit(&key, &value).is_break() {
-                break;
-            }
+        let mut entries = self.rocks.raw_iterator();
+        entries.seek(after);
+        if entries.key() == Some(after) {
+            entries.next();
         }
-        Ok(())
+        while let Some((key, value)) = entries.item() {
+            if visit(key, value).is_break() {
+                return Ok(());
+            }
+            entries.next();
+        }
+        entries.status().map_err(|error| self.failed(error))
     }
 
     /// Applies the changes atomically and syncs them.

@@ -69,24 +69,20 @@ pub(crate) fn page_by_name<T>(
     Ok(page(&paging, rows, Some(count)))
 }
 
-/// Like [`page_by_name`], for the rows that `selects` accepts. It stops reading when the page is full, so the page has a count
-/// only if it is requested by its number, and is the last one or the list is short.
+/// Like [`page_by_name`], where `read` returns only the matches in a list of `len` rows. It stops reading when the page is full, so
+/// the page has a count only if it is requested by its number, and is the last one or the list is short.
 pub(crate) fn search_by_name<T>(
     query: &NamesQuery,
     len: usize,
     read: impl Fn(Option<&str>, usize) -> Result<Rows<T>, Problem>,
-    selects: impl Fn(&str, &T) -> bool,
 ) -> Result<(Rows<T>, PageMeta), Problem> {
     let paging = PageSpec::<NameCursor>::new(query.cursor.as_deref(), query.page, query.limit)?;
     let is_numbered = paging.page.is_some();
     let (mut rows, mut count) = (Vec::new(), 0);
     for row in rows_after(paging.from.0.clone(), paging.limit + 1, read) {
-        let (name, row) = row?;
-        if !selects(&name, &row) {
-            continue;
-        }
+        let row = row?;
         if count >= paging.skip as usize && rows.len() <= paging.limit {
-            rows.push((name, row));
+            rows.push(row);
         }
         count += 1;
         if rows.len() > paging.limit && (!is_numbered || len > COUNTED_MAX) {
@@ -187,16 +183,19 @@ mod tests {
         let number = |name: &str| name.parse::<usize>().expect("a number");
         let rows_read = Cell::new(0);
         let read = |after: Option<&str>, limit: usize| {
-            let numbers = (after.map_or(0, |it| number(it) + 1)..len).take(limit);
-            rows_read.set(rows_read.get() + numbers.len());
-            Ok(numbers.map(|it| (format!("{it:06}").into(), ())).collect())
+            let names = (after.map_or(0, |it| number(it) + 1)..len).map(|it| format!("{it:06}"));
+            let matches = names.filter(|name| {
+                rows_read.set(rows_read.get() + 1);
+                name.ends_with(suffix)
+            });
+            Ok(matches.take(limit).map(|name| (name.into(), ())).collect())
         };
         let query = NamesQuery {
             cursor: cursor.map(str::to_owned),
             page,
             limit: Some(3),
         };
-        let found = search_by_name(&query, len, read, |name, ()| name.ends_with(suffix));
+        let found = search_by_name(&query, len, read);
         let (rows, meta) = found.expect("valid");
         let numbers = rows.iter().map(|(name, ())| number(name));
         (numbers.collect(), meta, rows_read.get())
@@ -208,7 +207,7 @@ mod tests {
             ("", None, None, [0, 1, 2], 4),
             ("", None, Some(2), [3, 4, 5], 12),
             ("", Some("050000"), None, [50_001, 50_002, 50_003], 4),
-            ("7", None, None, [7, 17, 27], 60),
+            ("7", None, None, [7, 17, 27], 38),
         ] {
             let (found, meta, read) = search(100_000, suffix, cursor, page);
             assert_eq!((found, read), (expected.to_vec(), rows_read));

@@ -192,15 +192,16 @@ pub(crate) async fn list_rules(
 ) -> Result<Json<RulesPage>, Problem> {
     let (scope, rules) = (scope(&kind)?, broker.rules());
     run_blocking(move || {
+        let part = filter.part(scope)?;
         let list = |after: Option<&str>, limit: usize| {
             let names = rules
-                .names(scope, after, limit)
+                .names(scope, part.as_deref().unwrap_or_default(), after, limit)
                 .map_err(|error| unreadable(&error))?;
             Ok(names.into_iter().map(|name| (name, ())).collect())
         };
         let len = rules.dynamic_acl().count(scope);
-        let (data, meta) = match filter.part(scope)? {
-            Some(part) => search_by_name(&query, len, list, |name, ()| name.contains(&part))?,
+        let (data, meta) = match part {
+            Some(_) => search_by_name(&query, len, list)?,
             None => page_by_name(&query, len, list)?,
         };
         let own = |name: &str| Ok(OwnRules::new(scope, name, &rules.find(scope, name)?));

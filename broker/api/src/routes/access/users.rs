@@ -175,17 +175,17 @@ fn page<T>(
     filter: &UsersFilter,
     view: impl Fn(Box<str>, User) -> T,
 ) -> Result<UsersPage<T>, Problem> {
+    let part = filter.like_user_id.as_deref().unwrap_or_default();
     let read = |after: Option<&str>, limit: usize| {
-        let found = users.list(after, limit);
+        let found = users.search(after, limit, |name, is_superuser| {
+            name.contains(part) && filter.is_superuser.is_none_or(|it| it == is_superuser)
+        });
         found.map_err(|error| read_error(&error))
     };
-    let part = filter.like_user_id.as_deref().unwrap_or_default();
     let (found, meta) = if part.is_empty() && filter.is_superuser.is_none() {
         page_by_name(query, users.len(), read)?
     } else {
-        search_by_name(query, users.len(), read, |name, user| {
-            name.contains(part) && filter.is_superuser.is_none_or(|it| it == user.superuser)
-        })?
+        search_by_name(query, users.len(), read)?
     };
     let data = found.into_iter().map(|(name, user)| view(name, user));
     let data = data.collect();

@@ -171,7 +171,7 @@ impl RuleStore {
         }
     }
 
-    /// Lists up to `limit` clients or users that have rules, in name order after `after`.
+    /// Lists up to `limit` clients or users that have rules and whose name contains `part`, in name order after `after`.
     ///
     /// # Errors
     ///
@@ -179,15 +179,17 @@ impl RuleStore {
     pub fn names(
         &self,
         scope: RuleScope,
+        part: &str,
         after: Option<&str>,
         limit: usize,
     ) -> io::Result<Vec<Box<str>>> {
         let mut names = Vec::new();
         self.walk(&key(scope, after.unwrap_or_default()), |key, _| {
             let (found, name) = split_key(key)?;
-            let is_listed = found == scope && names.len() < limit;
-            names.extend(is_listed.then(|| name.into()));
-            Ok(is_listed)
+            if found == scope && names.len() < limit && name.contains(part) {
+                names.push(name.into());
+            }
+            Ok(found == scope && names.len() < limit)
         })?;
         Ok(names)
     }

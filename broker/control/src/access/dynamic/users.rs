@@ -115,11 +115,28 @@ impl UserStore {
     ///
     /// Fails if a stored user is unreadable.
     pub fn list(&self, after: Option<&str>, limit: usize) -> io::Result<Vec<(Box<str>, User)>> {
+        self.search(after, limit, |_, _| true)
+    }
+
+    /// Like [`Self::list`], for the users whose name and superuser flag `selects` accepts. The others are not decoded.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a selected user, or any name, is unreadable.
+    pub fn search(
+        &self,
+        after: Option<&str>,
+        limit: usize,
+        selects: impl Fn(&str, bool) -> bool,
+    ) -> io::Result<Vec<(Box<str>, User)>> {
         let Some(map) = self.map.as_ref().filter(|_| limit > 0) else {
             return Ok(Vec::new());
         };
         let mut users = Vec::new();
         let mut visit = |name: &[u8], text: &[u8]| {
+            if str::from_utf8(name).is_ok_and(|name| !selects(name, is_superuser(text))) {
+                return ControlFlow::Continue(());
+            }
             users.push(self.read(name, text));
             if users.len() == limit {
                 ControlFlow::Break(())
@@ -254,7 +271,6 @@ impl UserStore {
         changes: impl Iterator<Item = Entry<'a>>,
     ) -> io::Result<Vec<Box<str>>> {
         let map = self.map()?;
-        let is_superuser = |text: &[u8]| text.ends_with(b":superuser");
         let revoked = changes.filter(|(name, after)| match (map.find(name), *after) {
             (Ok(None), _) => false,
             (Ok(Some(before)), Some(after)) => is_superuser(&before) && !is_superuser(after),
@@ -301,6 +317,11 @@ fn entries<'a>(changes: &'a BTreeMap<&str, Option<String>>) -> impl Iterator<Ite
 fn header(before: usize, delta: isize, after: &mut usize) -> Vec<u8> {
     *after = before.saturating_add_signed(delta);
     format!("{FORMAT} {after}").into_bytes()
+}
+
+/// Whether a stored user is a superuser.
+fn is_superuser(text: &[u8]) -> bool {
+    text.ends_with(b":superuser")
 }
 
 /// Decodes a stored user.

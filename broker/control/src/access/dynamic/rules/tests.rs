@@ -154,7 +154,7 @@ fn rules_survive_a_restart() {
     let rules = RuleStore::open(folder.path()).expect("the stored data is valid");
     assert_eq!(lines(&rules), expected);
     let rest = rules
-        .names(RuleScope::User, Some("alice"), 1)
+        .names(RuleScope::User, "", Some("alice"), 1)
         .expect("readable");
     assert_eq!((rest.len(), &*rest[0]), (1, "bob"));
     let cleared = apply(&rules, RulesChange::Clear).expect("written");
@@ -268,7 +268,7 @@ fn without_a_folder_there_can_be_no_rules() {
     assert!(matches!(apply(&rules, change), Err(RulesError::Io(_))));
     assert!(
         rules
-            .names(RuleScope::User, None, 1)
+            .names(RuleScope::User, "", None, 1)
             .is_ok_and(|none| none.is_empty())
     );
 }

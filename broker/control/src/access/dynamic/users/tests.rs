@@ -76,6 +76,38 @@ fn users_survive_a_restart() {
 }
 
 #[test]
+fn a_search_decodes_only_the_users_that_it_selects() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let users = UserStore::open(folder.path()).expect("a new store opens");
+    let all = [
+        set("ann", "x"),
+        set("hanna", "x:superuser"),
+        set("joanne", "x"),
+    ];
+    users.change(&all).expect("written");
+    // Decoding this user fails.
+    let damaged = [(&b"bob"[..], Some(&b"no hash"[..]))];
+    let map = users.map().expect("it is open");
+    map.change(damaged, &mut |delta| header(3, delta, &mut 0))
+        .expect("written");
+    let search = |after, limit, part, superuser| {
+        let found = users.search(after, limit, |name, flag| {
+            name.contains(part) && flag == superuser
+        });
+        let names = found.ok()?.into_iter().map(|(name, _)| name);
+        Some(names.collect::<Vec<_>>().join(" "))
+    };
+    assert_eq!(search(None, 9, "ann", false).as_deref(), Some("ann joanne"));
+    assert_eq!(search(None, 1, "ann", false).as_deref(), Some("ann"));
+    assert_eq!(
+        search(Some("ann"), 1, "ann", false).as_deref(),
+        Some("joanne")
+    );
+    assert_eq!(search(None, 9, "", true).as_deref(), Some("hanna"));
+    assert_eq!(search(None, 9, "bo", false), None);
+}
+
+#[test]
 fn an_update_does_not_recreate_a_deleted_user() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let users = UserStore::open(folder.path()).expect("a new store opens");
