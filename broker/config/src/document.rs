@@ -12,6 +12,7 @@ use hocon::parser::{AstNode, parse_tokens};
 use hocon::resolver::{InternalResolveOptions, resolve};
 use hocon::{HoconValue, ScalarType};
 
+use crate::grouping::group_fields;
 use crate::limits::{self, LimitCheck};
 use crate::locations::{self, Locations};
 use crate::node::{Content, Form, Node, Scalar};
@@ -42,8 +43,8 @@ pub(crate) type Reader<'a> = &'a dyn Fn(&Path) -> Option<String>;
 
 /// The tree of a configuration file and the files that it includes.
 ///
-/// `environment` resolves `${NAME}` substitutions. The parser opens included files itself; `reader`
-/// reads them again to find the line of each key.
+/// `environment` resolves `${NAME}` substitutions. `reader` reads the included files again, to find the
+/// line of each key.
 pub(crate) fn parse(
     source: &Source,
     environment: &BTreeMap<String, String>,
@@ -87,7 +88,8 @@ fn resolved(
     (origin, folder): (&Origin, &Path),
     environment: &BTreeMap<String, String>,
 ) -> Result<HoconValue, Finding> {
-    let tree = LimitCheck::parse(text, (origin, folder), environment)?;
+    let mut tree = LimitCheck::parse(text, (origin, folder), environment)?;
+    group_fields(&mut tree);
     let options = InternalResolveOptions::new(environment.clone().into_iter().collect());
     resolve(tree, &options).map_err(|error| syntax_error(&error.message, origin, error.line))
 }

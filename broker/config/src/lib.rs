@@ -22,6 +22,7 @@ mod export;
 mod field;
 mod files;
 mod finding;
+mod grouping;
 mod incremental;
 mod json;
 mod key;

@@ -1,7 +1,7 @@
 //! Bounds on a configuration, checked on its syntax tree before any substitution is resolved.
 //!
 //! The resolver recurses and copies without bounds of its own, and opens included files as UTF-8.
-//! So [`LimitCheck`] reads every included file first, and inlines those that need decoding.
+//! So [`LimitCheck`] reads every included file first, and inlines it where that keeps its meaning.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -116,7 +116,7 @@ impl LimitCheck {
         Ok(check.required)
     }
 
-    /// Parses and walks one text; also whether a file was inlined into it.
+    /// Parses and walks one text; also whether it includes a file that must be inlined.
     fn document(
         &mut self,
         text: &str,
@@ -128,35 +128,35 @@ impl LimitCheck {
             return Err(Finding::new(origin, too_large()));
         }
         let mut tree = document::syntax(text, origin)?;
-        let has_inlined = self.value(&mut tree, origin, folder)?;
-        Ok((tree, has_inlined))
+        let needs_inlining = self.value(&mut tree, origin, folder)?;
+        Ok((tree, needs_inlining))
     }
 
-    /// Counts a value against the limits, and returns whether a file was inlined into it.
+    /// Counts a value against the limits, and returns whether it includes a file that must be inlined.
     fn value(
         &mut self,
         node: &mut AstNode,
         origin: &Origin,
         folder: &Path,
     ) -> Result<bool, Finding> {
-        let (mut has_inlined, mut bytes) = (false, NODE_BYTES_MIN);
+        let (mut needs_inlining, mut bytes) = (false, NODE_BYTES_MIN);
         match node {
             AstNode::Array { items, pos } => {
                 self.descend(&[String::new()], &origin.at_line(pos.line))?;
                 for item in items {
-                    has_inlined |= self.value(item, origin, folder)?;
+                    needs_inlining |= self.value(item, origin, folder)?;
                 }
                 self.path.pop();
             }
             AstNode::Concat { nodes, .. } => {
                 for node in nodes {
-                    has_inlined |= self.value(node, origin, folder)?;
+                    needs_inlining |= self.value(node, origin, folder)?;
                 }
             }
             AstNode::Include { .. } => {}
             AstNode::Object { fields, .. } => {
                 for field in core::mem::take(fields) {
-                    has_inlined |= self.field(field, fields, origin, folder)?;
+                    needs_inlining |= self.field(field, fields, origin, folder)?;
                 }
             }
             AstNode::Scalar { value, .. } => bytes += value.raw.len(),
@@ -188,7 +188,7 @@ impl LimitCheck {
             Some(size) => *size += bytes,
             None => _ = self.sizes.insert(self.path.clone(), bytes),
         }
-        Ok(has_inlined)
+        Ok(needs_inlining)
     }
 
     fn descend(&mut self, names: &[String], origin: &Origin) -> Result<(), Finding> {
@@ -216,10 +216,10 @@ impl LimitCheck {
         let AstNode::Include { path, is_file, .. } = &mut field.value else {
             let outer = self.path.len();
             self.descend(&field.key, &here)?;
-            let has_inlined = self.value(&mut field.value, origin, folder)?;
+            let needs_inlining = self.value(&mut field.value, origin, folder)?;
             self.path.truncate(outer);
             fields.push(field);
-            return Ok(has_inlined);
+            return Ok(needs_inlining);
         };
         if self.refuses_includes {
             let why = "`include` is not allowed here; `skein config apply` resolves it for you";
@@ -242,8 +242,10 @@ impl LimitCheck {
         // Inside an object, the substitutions of an included file are relative to that object.
         can_be_inlined &= self.path.is_empty() || self.substitutions.len() == substitutions;
         match (needs_inlining, can_be_inlined) {
-            (false, _) => fields.push(field),
-            (true, true) => fields.extend(content),
+            // The resolver reports a required file that is missing.
+            (false, _) if content.is_empty() => fields.push(field),
+            (false, false) => fields.push(field),
+            (_, true) => fields.extend(content),
             (true, false) => {
                 let why = "to be included here, save it as UTF-8 with LF or CRLF line ends";
                 return Err(Finding::new(&here, format!("{}: {why}", named.display())));
@@ -274,10 +276,11 @@ impl LimitCheck {
         }
         self.open.push(file.to_owned());
         let outer = core::mem::replace(&mut self.root, self.path.len());
-        let (tree, has_inlined) = self.document(&text, &origin, file.parent().unwrap_or(file))?;
+        let (tree, needs_inlining) =
+            self.document(&text, &origin, file.parent().unwrap_or(file))?;
         self.root = outer;
         self.open.pop();
-        Ok((Some(tree), has_inlined || !is_plain))
+        Ok((Some(tree), needs_inlining || !is_plain))
     }
 
     /// Counts a file of Java properties, which has neither substitutions nor includes.
