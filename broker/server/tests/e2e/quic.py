@@ -142,6 +142,9 @@ class Connection:
         """Reads all streams again."""
         with self.changed:
             del self.quic._write_stream_limits
+            # aioquic raises the limits only of queued streams, and a held stream has left that queue.
+            for stream in self.quic._streams.values():
+                self.quic._queue_stream(stream)
         self.wake()
 
     def close(self, code=NO_ERROR):
