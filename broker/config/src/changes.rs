@@ -1,12 +1,15 @@
 //! Run-time changes. They override the file, and the environment overrides them.
 
-use core::fmt;
+mod stored;
+
+use core::iter;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use serde_json::{Map, Value};
 
+pub use self::stored::StoredChanges;
 use crate::check::segment;
 use crate::document::parse_value;
 use crate::documents::{collections, is_document};
@@ -60,12 +63,13 @@ pub fn is_node_key(key: &str) -> bool {
 /// Whether a key is about dashboard users or API keys, and nothing else.
 #[must_use]
 pub fn is_account_key(key: &str) -> bool {
-    // Normalizing allocates, and most stored keys are those of rules.
-    if key.starts_with("rule_engine.") {
-        return false;
-    }
-    let key = Changes::key(key).unwrap_or_default();
-    is_at_or_below(&key, "api.keys") || is_at_or_below(&key, "dashboard.users")
+    let mut names = names(key);
+    let field = match names.next().flatten().as_deref() {
+        Some("api") => "keys",
+        Some("dashboard") => "users",
+        Some(_) | None => return false,
+    };
+    names.next().flatten().as_deref() == Some(field) && names.all(|name| name.is_some())
 }
 
 /// All run-time changes, by [normalized key](Changes::key).
@@ -80,7 +84,7 @@ impl Changes {
         Self(changes.into_iter().filter_map(removed::migrated).collect())
     }
 
-    /// Parses the output of [`fmt::Display`], as [stored changes](Self::from_stored); `None` if it is malformed.
+    /// Parses the output of [`core::fmt::Display`], as [stored changes](Self::from_stored); `None` if it is malformed.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let Value::Object(all) = serde_json::from_str(text).ok()? else {
@@ -279,30 +283,6 @@ pub fn is_at_or_below(key: &str, of: &str) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// As JSON, for [`Changes::parse`].
-impl fmt::Display for Changes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let objects = self.0.iter().map(|(key, change)| {
-            let scope: Option<Cow<'_, str>> = match change.scope {
-                Scope::Inherited => None,
-                Scope::Node => Some("node".into()),
-                Scope::Cluster(lineage) => Some(format!("cluster:{lineage:x}").into()),
-            };
-            let mut object = BTreeMap::new();
-            object.insert("at", Cow::Borrowed(change.at.as_str()));
-            object.insert("by", Cow::Borrowed(change.by.as_str()));
-            object.insert("value", Cow::Borrowed(change.value.as_str()));
-            if let Some(scope) = scope {
-                object.insert("scope", scope);
-            }
-            (key, object)
-        });
-        let all: BTreeMap<_, _> = objects.collect();
-        let text = serde_json::to_string_pretty(&all).map_err(|_| fmt::Error)?;
-        writeln!(f, "{text}")
-    }
-}
-
 /// Whether a value is a list, or an object other than a document.
 fn is_collection(key: &str, value: &str) -> bool {
     parse_value(value, &Origin::Default).is_ok_and(|value| match value.content {
@@ -324,25 +304,34 @@ fn overrides(value: &Node, path: &[String]) -> bool {
 
 /// Splits a key into segments. A segment that contains a dot is quoted.
 pub(crate) fn segments(path: &str) -> Option<Vec<String>> {
-    let (mut segments, mut rest) = (Vec::new(), path.trim());
-    loop {
-        let (name, after) = if rest.starts_with('"') {
-            let mut quoted = serde_json::Deserializer::from_str(rest).into_iter::<String>();
-            let name = quoted.next()?.ok()?;
-            (name, &rest[quoted.byte_offset()..])
-        } else {
-            let (name, after) = rest.split_at(rest.find('.').unwrap_or(rest.len()));
-            (name.to_owned(), after)
-        };
-        if name.is_empty() || name.contains(['[', ']', '"']) {
-            return None;
-        }
-        segments.push(name);
-        if after.is_empty() {
-            return Some(segments);
-        }
-        rest = after.strip_prefix('.')?;
-    }
+    let owned = names(path).map(|name| name.map(Cow::into_owned));
+    owned.collect()
+}
+
+/// Like [`segments`], on demand. A malformed key ends with `None`.
+pub(crate) fn names(path: &str) -> impl Iterator<Item = Option<Cow<'_, str>>> {
+    let mut rest = Some(path.trim());
+    iter::from_fn(move || {
+        let first = first_name(rest.take()?);
+        rest = first
+            .as_ref()
+            .and_then(|(_, after)| after.strip_prefix('.'));
+        Some(first.map(|(name, _)| name))
+    })
+}
+
+/// The first segment of a key, and the rest, which is empty or starts with a dot.
+fn first_name(path: &str) -> Option<(Cow<'_, str>, &str)> {
+    let (name, after) = if path.starts_with('"') {
+        let mut quoted = serde_json::Deserializer::from_str(path).into_iter::<String>();
+        let name = quoted.next()?.ok()?;
+        (Cow::Owned(name), &path[quoted.byte_offset()..])
+    } else {
+        let (name, after) = path.split_at(path.find('.').unwrap_or(path.len()));
+        (Cow::Borrowed(name), after)
+    };
+    let is_valid = !name.is_empty() && !name.contains(['[', ']', '"']);
+    (is_valid && (after.is_empty() || after.starts_with('.'))).then_some((name, after))
 }
 
 #[cfg(test)]
@@ -358,6 +347,27 @@ mod tests {
         assert_eq!(key("a.\"b\".c").as_deref(), Some("a.b.c"));
         for text in ["", ".", "a.", ".a", "a..b", "a[0].b", "a.\"b", "a.\"b\"c"] {
             assert_eq!(key(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_account_key_is_recognized_in_any_spelling() {
+        for key in [
+            "api.keys",
+            " \"api\".keys.\"a.b\"",
+            "dashboard.users.a.role",
+        ] {
+            assert!(is_account_key(key), "{key}");
+        }
+        for key in [
+            "",
+            "api",
+            "api.users",
+            "api.keys.",
+            "api.keys[0]",
+            "a.api.keys",
+        ] {
+            assert!(!is_account_key(key), "{key}");
         }
     }
 

@@ -1,10 +1,10 @@
 //! Loading a changed configuration without parsing its unchanged rules again.
 
+use core::mem;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::environment::overrides;
-use crate::node::{Content, Node};
 use crate::{
     Changes, Config, Effective, FileSnapshot, LoadError, Loaded, check_document_name, load_snapshot,
 };
@@ -38,15 +38,26 @@ fn try_load(
     former: &Config,
 ) -> Option<Loaded> {
     changes.check_limits().ok()?;
-    let others = changes.0.iter().filter(|(key, _)| rule_id(key).is_none());
-    let mut rest = Changes(others.map(|it| (it.0.clone(), it.1.clone())).collect());
-    let layers = [rest.tree().ok()?, overrides(environment).ok()?];
-    let (mut reused, mut fresh) = (Vec::new(), Vec::new());
+    let (mut rest, mut changed_rules) = (Changes::default(), Vec::new());
     for (key, change) in &changes.0 {
-        let Some(id) = rule_id(key) else { continue };
-        if layers.iter().all(|layer| rule_in(layer, id).is_none()) {
-            let known = former.rule_engine.rules.0.get(id);
-            if let Some(rule) = known.filter(|it| it.source.as_ref() == Some(change)) {
+        match rule_id(key) {
+            Some(id) => changed_rules.push((id, change)),
+            None => _ = rest.0.insert(key.clone(), change.clone()),
+        }
+    }
+    let layers = [rest.tree().ok()?, overrides(environment).ok()?];
+    let layers = layers
+        .each_ref()
+        .map(|it| it.field("rule_engine")?.field("rules"));
+    let (mut reused, mut fresh) = (Vec::new(), Vec::new());
+    // Both are ordered by ID.
+    let mut known = former.rule_engine.rules.0.iter().peekable();
+    for (id, change) in changed_rules {
+        if layers.iter().flatten().all(|it| it.field(id).is_none()) {
+            while known.next_if(|(other, _)| other.as_str() < id).is_some() {}
+            let same =
+                known.next_if(|(other, it)| *other == id && it.source.as_ref() == Some(change));
+            if let Some((_, rule)) = same {
                 reused.push((id.to_owned(), Arc::clone(rule)));
                 continue;
             }
@@ -55,7 +66,7 @@ fn try_load(
                 fresh.push((id, change));
             }
         }
-        rest.0.insert(key.clone(), change.clone());
+        rest.0.insert(format!("{RULES}{id}"), change.clone());
     }
     let mut loaded = load_snapshot(written, &rest, environment.clone()).ok()?;
     let rules = &mut loaded.config.rule_engine.rules.0;
@@ -65,8 +76,9 @@ fn try_load(
         }
     }
     // These replace the file's rules with the same IDs.
-    let mut reused: BTreeMap<_, _> = reused.into_iter().collect();
-    rules.append(&mut reused);
+    for (id, rule) in mem::replace(rules, reused.into_iter().collect()) {
+        rules.entry(id).or_insert(rule);
+    }
     list_rules(&mut loaded)?;
     loaded.overrides = changes.overrides(written, &loaded.config.node.data_dir);
     Some(loaded)
@@ -94,15 +106,4 @@ fn list_rules(loaded: &mut Loaded) -> Option<()> {
 fn rule_id(key: &str) -> Option<&str> {
     key.strip_prefix(RULES)
         .filter(|id| check_document_name(id).is_ok())
-}
-
-fn rule_in<'a>(tree: &'a Node, id: &str) -> Option<&'a Node> {
-    let mut node = tree;
-    for name in ["rule_engine", "rules", id] {
-        let Content::Object(fields) = &node.content else {
-            return None;
-        };
-        node = fields.get(name)?;
-    }
-    Some(node)
 }

@@ -103,20 +103,15 @@ const KEPT_MQTT_KEYS: [&str; 19] = [
 /// Whether connected clients are not affected by a change of this key until they reconnect.
 #[must_use]
 pub fn is_for_new_connections(path: &str) -> bool {
-    if path.starts_with("rule_engine.") {
-        return false;
-    }
-    let names: Vec<_> = path.split(['.', '[']).collect();
+    let mut names = path.split(['.', '[']);
     let is_rate = |name: &str| {
         !name.starts_with("max_conn") && (name.ends_with("_rate") || name.ends_with("_burst"))
     };
-    match names[..] {
-        ["mqtt", name, ..] | ["zones", _, "mqtt", name, ..] => KEPT_MQTT_KEYS.contains(&name),
-        ["authentication" | "auto_subscribe" | "rewrite", ..]
-        | ["authentication_settings", "allow_anonymous"]
-        | ["store", "durability"]
-        | ["zones", _, "durability" | "limits", ..] => true,
-        ["gateway" | "listeners", .., name] => {
+    let is_kept = |name: Option<&str>| name.is_some_and(|it| KEPT_MQTT_KEYS.contains(&it));
+    match names.next().unwrap_or_default() {
+        "authentication" | "auto_subscribe" | "rewrite" => true,
+        "authentication_settings" => names.eq(["allow_anonymous"]),
+        "gateway" | "listeners" => {
             let immediate = [
                 "bind",
                 "crlfiles",
@@ -125,72 +120,68 @@ pub fn is_for_new_connections(path: &str) -> bool {
                 "send_timeout",
                 "when_stopped",
             ];
-            !is_rate(name) && !immediate.contains(&name)
+            let name = names.next_back();
+            name.is_some_and(|name| !is_rate(name) && !immediate.contains(&name))
         }
+        "mqtt" => is_kept(names.next()),
+        "store" => names.eq(["durability"]),
+        "zones" => match names.nth(1) {
+            Some("mqtt") => is_kept(names.next()),
+            name => matches!(name, Some("durability" | "limits")),
+        },
         _ => false,
     }
 }
 
 fn is_applied_on_reload(path: &str) -> bool {
-    let sections = [
-        // First, because there may be thousands.
-        "rule_engine.rules.",
-        "alarms.",
-        "auto_subscribe.",
-        "broker.",
-        "delayed.",
-        "flapping_detect.",
-        "log.",
-        "mqtt.",
-        "overload_protection.",
-        "retainer.",
-        "rewrite",
-        "sys_topics.",
-        "zones.",
-        "listeners.",
-        "gateway.",
-        "api.keys.",
-        "dashboard.sso.",
-        "dashboard.token_",
-        "dashboard.unsuccessful_login_",
-        "dashboard.users.",
-        "opentelemetry.metrics.",
-        "prometheus.",
-        "statsd.",
-        "authentication[",
-        "authorization.",
-        "banned.",
-        "slow_subs.",
-        "cluster.seeds",
-        "cluster.tls.",
-        "rule_engine.ignore_sys_message",
-        "rule_engine.max_dead_letter_bytes",
-        "rule_engine.dead_letter_ttl",
-        "schema_registry.",
-        "connectors.",
-        "actions.",
-        "sources.",
-        "plugins.",
-        "exhook.",
-        "streams.",
-        "mq.",
-    ];
-    let keys = [
-        "api.key_file",
-        "authentication",
-        "authentication_settings.allow_anonymous",
-        "authentication_settings.watch_files",
-        "node.weight",
-        "opentelemetry.cacertfile",
-        "opentelemetry.endpoint",
-        "opentelemetry.headers",
-        "opentelemetry.trace_topics",
-        "store.durability",
-    ];
-    let is_tenant_limit = path
-        .strip_prefix("tenants.")
-        .is_some_and(|key| !matches!(key, "attribute" | "isolate"));
-    is_tenant_limit
-        || sections.iter().any(|section| path.starts_with(section))
-        || keys.contains(&path)
+    let (section, key) = path.split_once(['.', '[']).unwrap_or((path, ""));
+    let starts_with = |prefixes: &[&str]| prefixes.iter().any(|it| key.starts_with(it));
+    match section {
+        "actions"
+        | "alarms"
+        | "authentication"
+        | "authorization"
+        | "auto_subscribe"
+        | "banned"
+        | "broker"
+        | "connectors"
+        | "delayed"
+        | "exhook"
+        | "flapping_detect"
+        | "gateway"
+        | "listeners"
+        | "log"
+        | "mq"
+        | "mqtt"
+        | "overload_protection"
+        | "plugins"
+        | "prometheus"
+        | "retainer"
+        | "rewrite"
+        | "schema_registry"
+        | "slow_subs"
+        | "sources"
+        | "statsd"
+        | "streams"
+        | "sys_topics"
+        | "zones" => true,
+        "api" => key == "key_file" || key.starts_with("keys."),
+        "authentication_settings" => matches!(key, "allow_anonymous" | "watch_files"),
+        "cluster" => starts_with(&["seeds", "tls."]),
+        "dashboard" => starts_with(&["sso.", "token_", "unsuccessful_login_", "users."]),
+        "node" => key == "weight",
+        "opentelemetry" => {
+            matches!(key, "cacertfile" | "endpoint" | "headers" | "trace_topics")
+                || key.starts_with("metrics.")
+        }
+        "rule_engine" => starts_with(&[
+            "rules.",
+            "dead_letter_ttl",
+            "ignore_sys_message",
+            "max_dead_letter_bytes",
+        ]),
+        "store" => key == "durability",
+        "tenants" => !matches!(key, "attribute" | "isolate"),
+        _ => false,
+    }
 }

@@ -73,10 +73,14 @@ impl Node {
 
     /// The value at the relative `path`.
     pub(crate) fn at(&self, path: &[String]) -> Option<&Self> {
-        match (&self.content, path) {
-            (_, []) => Some(self),
-            (Content::Object(fields), [name, rest @ ..]) => fields.get(name)?.at(rest),
-            (Content::List(_) | Content::Scalar(_), _) => None,
+        path.iter().try_fold(self, |node, name| node.field(name))
+    }
+
+    /// The field of an object.
+    pub(crate) fn field(&self, name: &str) -> Option<&Self> {
+        match &self.content {
+            Content::Object(fields) => fields.get(name),
+            Content::List(_) | Content::Scalar(_) => None,
         }
     }
 

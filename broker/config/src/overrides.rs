@@ -6,7 +6,7 @@ use core::{fmt, slice};
 use std::collections::BTreeMap;
 
 use self::history::AccessHistory;
-use crate::changes::{COLLECTIONS, segments};
+use crate::changes::{COLLECTIONS, names, segments};
 use crate::check::segment;
 use crate::document::parse_value;
 use crate::documents::is_document;
@@ -160,7 +160,7 @@ fn enabled_entries(list: &Node) -> impl Iterator<Item = &Node> {
 
 /// The text of a scalar field.
 fn field<'n>(entry: &'n Node, name: &str) -> Option<&'n str> {
-    match &entry.at(&[name.to_owned()])?.content {
+    match &entry.field(name)?.content {
         Content::Scalar(it) => Some(&it.raw),
         Content::List(_) | Content::Object(_) => None,
     }
@@ -168,9 +168,8 @@ fn field<'n>(entry: &'n Node, name: &str) -> Option<&'n str> {
 
 /// The segments of `key`, and its value in the file.
 fn written_at<'f>(file: &'f FileSnapshot, key: &str) -> Option<(Vec<String>, &'f Node)> {
-    let (tree, path) = (file.0.as_ref()?, segments(key)?);
-    let node = tree.at(&path)?;
-    Some((path, node))
+    let node = names(key).try_fold(file.0.as_ref()?, |node, name| node.field(&name?))?;
+    Some((segments(key)?, node))
 }
 
 /// Visits each part of `written` that merging `value` replaces, with its key and its replacement.

@@ -22,7 +22,9 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow};
 use broker_access::PolicyDiff;
 use broker_api::{Accounts, Keys};
-use broker_config::{Changes, Config, Effective, FileSnapshot, Loaded, NodeConfig, TenantsConfig};
+use broker_config::{
+    Changes, Config, Effective, FileSnapshot, Loaded, NodeConfig, StoredChanges, TenantsConfig,
+};
 use broker_control::{
     BrokerHandle, ConfigAction, Control, MemoryAllowance, ReloadRequest, WebhookTargets,
 };
@@ -59,7 +61,7 @@ pub(crate) struct Reload {
     /// The file as of the last reload. Run-time changes build on this, not on later edits.
     written: FileSnapshot,
     /// The configuration last applied, including values that wait for a restart.
-    config: Config,
+    config: Arc<Config>,
     engine: EngineSettings,
     /// Present once it runs.
     broker: Option<BrokerHandle>,
@@ -76,11 +78,11 @@ pub(crate) struct Reload {
     /// Whether the broker was started without a cluster.
     is_standalone: bool,
     /// The cluster's values that were last applied.
-    shared: Option<Changes>,
+    shared: Option<Arc<Changes>>,
     /// The cluster's latest values, while they fail on this node.
-    unapplied: Option<Changes>,
-    /// The text that a change last wrote to `changes.json`, and its parsed form.
-    stored: Option<(String, Arc<Changes>)>,
+    unapplied: Option<Arc<Changes>>,
+    /// What a change last wrote to `changes.json`.
+    stored: Option<StoredChanges>,
     /// The keys whose values this node had before it joined, and which differ from the cluster's.
     inherited: Vec<String>,
     /// Whether the current request may be refused for lack of memory.
@@ -115,7 +117,7 @@ impl Reload {
             started: loaded.values.as_slice().into(),
             log_level: loaded.config.log.level.to_string(),
             written: loaded.written.clone(),
-            config: loaded.config.clone(),
+            config: Arc::new(loaded.config.clone()),
             engine,
             broker: None,
             access,
@@ -236,7 +238,7 @@ impl Reload {
     }
 
     /// Loads the file as of the last reload with `changes`, on a blocking thread, because that compiles patterns.
-    async fn load_snapshot(&self, changes: Changes) -> anyhow::Result<Loaded> {
+    async fn load_snapshot(&self, changes: Arc<Changes>) -> anyhow::Result<Loaded> {
         let written = self.written.clone();
         let load = move || broker_config::load_snapshot(&written, &changes, environment());
         let loaded = tokio::task::spawn_blocking(load).await?;
@@ -303,7 +305,7 @@ impl Reload {
         if let Ok(keys) = self.api_keys.read(&self.config) {
             self.api_keys.replace(keys);
         }
-        let (file, changes) = (self.file.clone(), self.read_changes()?);
+        let (file, changes) = (self.file.clone(), self.stored_changes()?);
         let load = move || broker_config::load_changed(file.as_deref(), &changes, environment());
         let loaded = tokio::task::spawn_blocking(load).await?;
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
@@ -379,7 +381,7 @@ impl Reload {
         self.api_keys.live.set_accounts(accounts);
         self.api_keys.live.set_access_lists(access_lists);
         self.certificates = certificates;
-        (self.config, self.written) = (config, written);
+        (self.config, self.written) = (Arc::new(config), written);
         access.control.set_tenant_limits(&self.config.tenants);
         self.replace_access(access, control).await;
         if let Some(api_keys) = api_keys {

@@ -331,21 +331,30 @@ async fn commit(
     change: &ConfigChange,
 ) -> Result<Result<(Applied, String), ChangeError>, ProposeError> {
     let _applying = shared.configuration.applying.lock().await;
-    let (node, mut next) = (shared.node().name, Arc::clone(&base.state));
-    if values != base.state.values {
-        let proposal = next.propose(change.revision(&node), &values);
-        consensus.propose(base.lineage, &proposal).await?;
-        Arc::make_mut(&mut next).apply(proposal);
+    let node = shared.node().name;
+    let proposal =
+        (values != base.state.values).then(|| base.state.propose(change.revision(&node), &values));
+    if let Some(proposal) = &proposal {
+        consensus.propose(base.lineage, proposal).await?;
     }
+    let version = base.state.version + u64::from(proposal.is_some());
+    // This copies all values, and is rarely needed.
+    let next = || {
+        let mut next = State::clone(&base.state);
+        if let Some(proposal) = &proposal {
+            next.apply(proposal.clone());
+        }
+        next
+    };
     // Later versions may be committed by now, but none has been applied. This node's own log may lag, though.
-    let caught_up = consensus.wait_for(|applied| applied.state.version >= next.version);
+    let caught_up = consensus.wait_for(|applied| applied.state.version >= version);
     _ = tokio::time::timeout(RETRY_DELAY, caught_up).await;
     let applied = consensus
         .applied()
-        .filter(|it| it.state.version >= next.version)
+        .filter(|it| it.state.version >= version)
         .unwrap_or_else(|| Applied {
             lineage: base.lineage,
-            state: Arc::clone(&next),
+            state: Arc::new(next()),
         });
     let error = match apply(shared, applied.clone(), Some(change.clone())).await {
         Ok(message) => return Ok(Ok((applied, message))),
@@ -357,15 +366,11 @@ async fn commit(
         restores: Some(base.state.version),
         ..change.clone()
     };
-    let undo = next.propose(undo.revision(&node), &base.state.values);
-    let is_undone =
-        next.version == base.state.version || consensus.propose(base.lineage, &undo).await.is_ok();
+    let undo = next().propose(undo.revision(&node), &base.state.values);
+    let is_undone = proposal.is_none() || consensus.propose(base.lineage, &undo).await.is_ok();
     Ok(Err(ChangeError::Refused(if is_undone {
         error
     } else {
-        format!(
-            "{error}; the change is committed as version {} and could not be undone",
-            next.version
-        )
+        format!("{error}; the change is committed as version {version} and could not be undone")
     })))
 }

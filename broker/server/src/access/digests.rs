@@ -69,24 +69,22 @@ pub(crate) fn digests(
 
 /// The section that an alarm names for `key`; `None` if the key is not about access.
 fn section_of(key: &str) -> Option<String> {
-    // There may be thousands of rules.
-    if key.starts_with("rule_engine.") {
-        return None;
-    }
-    let names: Vec<_> = key.split(['.', '[']).collect();
-    let levels = match names[..] {
-        ["authorization", "cache", ..] => return None,
-        ["authentication" | "authorization" | "banned", ..] => 1,
-        ["authentication_settings", "allow_anonymous"]
-        | ["dashboard", "sso", ..]
-        | ["gateway", _, "authentication", ..]
-        | ["mqtt", "client_attrs_init", ..]
-        | ["tenants", "attribute" | "isolate"] => 2,
-        ["listeners", .., name] if LISTENER_KEYS.contains(&name) => 3,
-        ["gateway", _, "listeners", .., name] if LISTENER_KEYS.contains(&name) => 5,
+    let names = key.split(['.', '[']);
+    let name = |index| names.clone().nth(index);
+    let is_listener_key = || LISTENER_KEYS.contains(&names.clone().next_back().unwrap_or_default());
+    let levels = match name(0)? {
+        "authorization" if name(1) == Some("cache") => return None,
+        "authentication" | "authorization" | "banned" => 1,
+        "authentication_settings" if name(1)? == "allow_anonymous" => 2,
+        "dashboard" if name(1)? == "sso" => 2,
+        "gateway" if name(2)? == "authentication" => 2,
+        "gateway" if name(2)? == "listeners" && is_listener_key() => 5,
+        "listeners" if is_listener_key() => 3,
+        "mqtt" if name(1)? == "client_attrs_init" => 2,
+        "tenants" if matches!(name(1)?, "attribute" | "isolate") => 2,
         _ => return None,
     };
-    Some(names.get(..levels)?.join("."))
+    Some(Vec::from_iter(names).get(..levels)?.join("."))
 }
 
 #[cfg(test)]

@@ -1,17 +1,21 @@
 //! Users and API keys are applied separately, so that no other setting can delay a revocation.
 
+use std::sync::Arc;
+
 use broker_api::Accounts;
 use broker_config::{Changes, Loaded, is_account_key};
-use broker_control::{ConfigChange, Control, write_private};
+use broker_control::{ConfigChange, Control};
 
 use super::{Reload, changes};
 
 /// `base` with the users and API keys of `other`.
-pub(super) fn with_accounts(base: &Changes, other: &Changes) -> Changes {
+pub(super) fn with_accounts(base: &Changes, other: &Changes) -> Arc<Changes> {
     let rest = base.0.iter().filter(|(key, _)| !is_account_key(key));
     let accounts = other.0.iter().filter(|(key, _)| is_account_key(key));
     let all = rest.chain(accounts);
-    Changes(all.map(|it| (it.0.clone(), it.1.clone())).collect())
+    Arc::new(Changes(
+        all.map(|it| (it.0.clone(), it.1.clone())).collect(),
+    ))
 }
 
 /// Whether the two differ only in users and API keys.
@@ -24,10 +28,10 @@ impl Reload {
     /// Validates `changes`, which differ from those in force only in their accounts. No file that a setting names is read.
     pub(super) async fn read_accounts(
         &self,
-        changes: &Changes,
+        changes: Arc<Changes>,
         request: &ConfigChange,
     ) -> anyhow::Result<(Accounts, Loaded)> {
-        let loaded = self.load_snapshot(changes.clone()).await?;
+        let loaded = self.load_snapshot(changes).await?;
         changes::check_not_overridden(request, &loaded.values)?;
         self.check_new_keys(request)?;
         Ok((Accounts::read(&loaded.config)?, loaded))
@@ -36,7 +40,7 @@ impl Reload {
     /// Applies and stores changes that affect only accounts.
     pub(super) async fn apply_accounts(
         &mut self,
-        changes: &Changes,
+        changes: Arc<Changes>,
         request: &ConfigChange,
         control: &Control,
     ) -> anyhow::Result<()> {
@@ -48,14 +52,14 @@ impl Reload {
                 overrides,
                 ..
             },
-        ) = self.read_accounts(changes, request).await?;
+        ) = self.read_accounts(Arc::clone(&changes), request).await?;
         self.api_keys.live.set_accounts(accounts);
-        self.config.api.keys = config.api.keys;
-        self.config.dashboard.users = config.dashboard.users;
+        let applied = Arc::make_mut(&mut self.config);
+        applied.api.keys = config.api.keys;
+        applied.dashboard.users = config.dashboard.users;
         control.set_overrides(overrides);
         control.set_config(changes::effective_values(&self.started, values));
         // Last, so that a full disk does not keep a revoked key alive.
-        write_private(&self.changes_file(), changes.to_string().as_bytes())?;
-        Ok(())
+        self.write_changes(changes)
     }
 }

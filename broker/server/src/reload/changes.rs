@@ -206,6 +206,8 @@ fn differing(
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use broker_config::load_changed;
 
     use super::*;
@@ -213,11 +215,11 @@ mod tests {
 
     fn changed(own: Changes, request: &ConfigChange) -> anyhow::Result<Changes> {
         let mut layers = Layers {
-            own,
+            own: Arc::new(own),
             ..Layers::default()
         };
         layers.change_own(request, STANDALONE, &broker_config::FileSnapshot::default())?;
-        Ok(layers.merged())
+        Ok(Changes::clone(&layers.merged()))
     }
 
     fn change_of(key: &str, value: Option<&str>) -> ConfigChange {

@@ -3,6 +3,8 @@
 //! The file holds the result of both, so that a node starts from it alone. A single broker has one layer, in which the values
 //! that it would bring into a cluster have the scope [`STANDALONE`].
 
+use std::sync::Arc;
+
 use anyhow::{anyhow, bail};
 use broker_config::{Change, Changes, FileSnapshot, KEYS_MAX, Scope, is_at_or_below, is_node_key};
 use broker_control::{ConfigChange, NodeHistory, SharedConfig, changes_of};
@@ -13,57 +15,59 @@ pub(super) const STANDALONE: Scope = Scope::Cluster(0);
 /// This key can't be changed at run time, because the changes are stored in that directory.
 const DATA_DIR_KEY: &str = "node.data_dir";
 
+/// A layer is copied only when it changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Layers {
-    pub(super) shared: Changes,
-    pub(super) own: Changes,
+    pub(super) shared: Arc<Changes>,
+    pub(super) own: Arc<Changes>,
 }
 
 impl Layers {
     /// The layers of a cluster node's file. `shared` are the cluster's values if known, including those that the node
     /// overrides.
-    pub(super) fn of_node(file: Changes, shared: Option<&Changes>) -> Self {
-        let (stored, own) = file
-            .0
-            .into_iter()
-            .partition(|(_, change)| matches!(change.scope, Scope::Cluster(_)));
+    pub(super) fn of_node(file: &Changes, shared: Option<&Arc<Changes>>) -> Self {
+        let stored = || Arc::new(copy(file.0.iter().filter(|(_, it)| is_shared(it))));
         Self {
-            shared: shared.cloned().unwrap_or(Changes(stored)),
-            own: Changes(own),
+            shared: shared.map_or_else(stored, Arc::clone),
+            own: Arc::new(copy(file.0.iter().filter(|(_, it)| !is_shared(it)))),
         }
     }
 
     /// The layers with the cluster's values in place of the stored ones, and the keys that the node has brought from another
     /// configuration. These become its own, so that joining a cluster can't turn a node's security off.
-    pub(super) fn adopt(file: Changes, config: &SharedConfig) -> (Self, Vec<String>) {
+    pub(super) fn adopt(file: &Changes, config: SharedConfig) -> (Self, Vec<String>) {
         let scope = Scope::Cluster(config.lineage);
-        let Self {
-            shared: stored,
-            mut own,
-        } = Self::of_node(file, None);
-        let shared = changes_of(config.values.clone(), scope);
+        let shared = Arc::new(changes_of(config.values, scope));
+        let mut layers = Self::of_node(file, Some(&shared));
         let mut inherited = Vec::new();
-        for (key, change) in stored.0 {
+        for (key, change) in file.0.iter().filter(|(_, it)| is_shared(it)) {
             // A restored group replaces the values of the lineage that it came from. Those of an unrelated one become the node's own.
             let is_superseded =
                 change.scope == scope || Some(change.scope) == config.origin.map(Scope::Cluster);
-            if !is_superseded && shared.0.get(&key).is_none_or(|it| it.value != change.value) {
+            if !is_superseded && shared.0.get(key).is_none_or(|it| it.value != change.value) {
                 let scope = Scope::Inherited;
-                own.0.insert(key.clone(), Change { scope, ..change });
-                inherited.push(key);
+                let own = Arc::make_mut(&mut layers.own);
+                own.0.insert(
+                    key.clone(),
+                    Change {
+                        scope,
+                        ..change.clone()
+                    },
+                );
+                inherited.push(key.clone());
             }
         }
-        (Self { shared, own }, inherited)
+        (layers, inherited)
     }
 
     /// The effective changes: the node's own over the cluster's.
-    pub(super) fn merged(&self) -> Changes {
+    pub(super) fn merged(&self) -> Arc<Changes> {
         if self.shared.0.is_empty() {
-            return self.own.clone();
+            return Arc::clone(&self.own);
         }
-        let mut merged = self.shared.clone();
+        let mut merged = Arc::clone(&self.shared);
         for (key, change) in &self.own.0 {
-            merged.set(key.clone(), change.clone());
+            Arc::make_mut(&mut merged).set(key.clone(), change.clone());
         }
         merged
     }
@@ -75,33 +79,31 @@ impl Layers {
         scope: Scope,
         file: &FileSnapshot,
     ) -> anyhow::Result<()> {
+        let own = Arc::make_mut(&mut self.own);
         for (key, change) in entries(request, scope)? {
             let hides_shared = self.shared.encloses(&key)
                 || self.shared.0.keys().any(|it| is_at_or_below(it, &key));
             match change {
-                Some(change)
-                    if !hides_shared && self.own.is_undone_by(&key, &change.value, file) =>
-                {
+                Some(change) if !hides_shared && own.is_undone_by(&key, &change.value, file) => {
                     // Setting it first removes the changes below it that it replaces.
-                    self.own.set(key.clone(), change);
-                    self.own.0.remove(&key);
+                    own.set(key.clone(), change);
+                    own.0.remove(&key);
                 }
-                Some(change) => self.own.set(key, change),
-                None if self.own.reset(&key) => {}
+                Some(change) => own.set(key, change),
+                None if own.reset(&key) => {}
                 None => bail!("`{key}` has no run-time change to reset"),
             }
         }
         // Pruning must keep entries that override the cluster's, such as a local deletion of a
         // rule.
-        let hiding: Vec<_> = self
-            .own
+        let hiding: Vec<_> = own
             .0
             .iter()
             .filter(|(key, _)| self.shared.0.contains_key(*key))
             .map(|(key, change)| (key.clone(), change.clone()))
             .collect();
-        self.own.prune(file);
-        self.own.0.extend(hiding);
+        own.prune(file);
+        own.0.extend(hiding);
         Ok(())
     }
 
@@ -112,16 +114,17 @@ impl Layers {
         scope: Scope,
         file: &FileSnapshot,
     ) -> anyhow::Result<()> {
+        let shared = Arc::make_mut(&mut self.shared);
         for (key, change) in entries(request, scope)? {
             match change {
-                Some(change) if change.scope == scope => self.shared.set(key, change),
+                Some(change) if change.scope == scope => shared.set(key, change),
                 Some(_) => {}
-                None if self.shared.reset(&key)
+                None if shared.reset(&key)
                     || self.own.0.keys().any(|own| is_at_or_below(own, &key)) => {}
                 None => bail!("`{key}` has no run-time change to reset"),
             }
         }
-        self.shared.prune(file);
+        shared.prune(file);
         Ok(())
     }
 
@@ -129,21 +132,22 @@ impl Layers {
     /// removes or updates inherited values that would hide the others, so that the request takes
     /// effect here.
     pub(super) fn override_inherited(&mut self, request: &ConfigChange) -> anyhow::Result<()> {
+        let own = Arc::make_mut(&mut self.own);
         for (key, change) in entries(request, Scope::Inherited)? {
             let Some(change) = change else {
-                self.own.reset(&key);
+                own.reset(&key);
                 continue;
             };
-            let is_hidden = self.own.0.iter().any(|(own, it)| {
-                *own != key && is_at_or_below(&key, own) && it.scope == Scope::Inherited
+            let is_hidden = own.0.iter().any(|(other, it)| {
+                *other != key && is_at_or_below(&key, other) && it.scope == Scope::Inherited
             });
-            let mut replaced = self.own.clone();
+            let mut replaced = own.clone();
             replaced.set(key.clone(), change.clone());
-            self.own.0.retain(|own, it| {
-                it.scope == Scope::Node || *own != key && replaced.0.contains_key(own)
+            own.0.retain(|other, it| {
+                it.scope == Scope::Node || *other != key && replaced.0.contains_key(other)
             });
             if change.scope == Scope::Node || is_hidden {
-                self.own.set(key, change);
+                own.set(key, change);
             }
         }
         Ok(())
@@ -185,8 +189,16 @@ impl Layers {
                 _ => {}
             }
         }
-        self.own = restored;
+        self.own = Arc::new(restored);
     }
+}
+
+const fn is_shared(change: &Change) -> bool {
+    matches!(change.scope, Scope::Cluster(_))
+}
+
+fn copy<'a>(entries: impl Iterator<Item = (&'a String, &'a Change)>) -> Changes {
+    Changes(entries.map(|it| (it.0.clone(), it.1.clone())).collect())
 }
 
 /// The keys of a request with their changes; `None` resets a key.
@@ -263,8 +275,8 @@ mod tests {
             ("same", "1", CLUSTER),
         ]));
         let (layers, inherited) = Layers::adopt(
-            file,
-            &SharedConfig {
+            &file,
+            SharedConfig {
                 is_explicit: true,
                 lineage: 7,
                 origin: Some(6),
@@ -279,7 +291,7 @@ mod tests {
         ]);
         assert_eq!(
             (layers.merged(), inherited),
-            (expected.clone(), vec!["brought".to_owned()])
+            (Arc::new(expected.clone()), vec!["brought".to_owned()])
         );
         assert_eq!(Changes::parse(&expected.to_string()), Some(expected));
     }
@@ -300,9 +312,9 @@ mod tests {
             change: None,
         };
         let file = Changes::parse(&shared.to_string()).unwrap();
-        let (layers, inherited) = Layers::adopt(file.clone(), &config);
+        let (layers, inherited) = Layers::adopt(&file, config);
         let chosen = changes(&[("gateway.mqttsn.session_expiry_interval", "2h", CLUSTER)]);
-        assert_eq!((&file, &layers.merged()), (&chosen, &chosen));
+        assert_eq!((&file, &*layers.merged()), (&chosen, &chosen));
         assert!(inherited.is_empty());
     }
 
@@ -314,7 +326,7 @@ mod tests {
             ("c", "1", Scope::Node),
             ("d", "{x = 1}", Scope::Inherited),
         ]);
-        let mut layers = Layers::of_node(own, None);
+        let mut layers = Layers::of_node(&own, None);
         let request = change_of(&[
             ("a", Some("2")),
             ("b", Some("2")),
@@ -340,6 +352,18 @@ mod tests {
             values,
             ["a=2", "b=1", "d={x = 1}", "d.x=2", "node.weight=2"]
         );
+    }
+
+    #[test]
+    fn a_single_layer_is_stored_without_a_copy() {
+        let (request, file) = (change_of(&[("a", Some("1"))]), FileSnapshot::default());
+        let (mut standalone, mut node) = (Layers::default(), Layers::default());
+        standalone.change_own(&request, STANDALONE, &file).unwrap();
+        assert!(Arc::ptr_eq(&standalone.merged(), &standalone.own));
+        node.change_shared(&request, CLUSTER, &file).unwrap();
+        assert!(Arc::ptr_eq(&node.merged(), &node.shared));
+        let read = Layers::of_node(&node.merged(), Some(&node.shared));
+        assert!(Arc::ptr_eq(&read.merged(), &node.shared));
     }
 
     #[test]

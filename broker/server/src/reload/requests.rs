@@ -1,5 +1,7 @@
 //! Dispatches configuration requests and logs their results.
 
+use std::sync::Arc;
+
 use anyhow::anyhow;
 use broker_config::{Change, Export, LoadError, Scope, written_values};
 use broker_control::{ConfigAction, ConfigChange, Control, LoadedValues};
@@ -36,7 +38,7 @@ impl Reload {
         let is_reload = matches!(action, ConfigAction::Read);
         let report = match action {
             ConfigAction::Apply(config) => {
-                return text(Box::pin(self.apply_shared(&config, control)).await);
+                return text(Box::pin(self.apply_shared(config, control)).await);
             }
             ConfigAction::Change(change) if change.is_dry_run => {
                 return text(Box::pin(self.change_values(&change, control)).await);
@@ -49,14 +51,14 @@ impl Reload {
                 return send(self.candidate_access(&change).await, sender);
             }
             ConfigAction::Plan(config, planned) => {
-                let plan = Box::pin(self.plan(&config)).await;
+                let plan = Box::pin(self.plan(config)).await;
                 return text(plan.map(|(report, values)| {
                     _ = planned.send(values);
                     report
                 }));
             }
             ConfigAction::Written(sender) => {
-                return text(self.read_changes().map(|changes| {
+                return text(self.stored_changes().map(|changes| {
                     _ = sender.send(written_values(&self.written, &changes, environment()));
                     Report::default()
                 }));
@@ -108,7 +110,8 @@ impl Reload {
 
     /// Loads the configuration with `request` over all stored changes, even this node's own.
     async fn load_values(&self, request: ConfigChange) -> anyhow::Result<LoadedValues> {
-        let (file, mut changes) = (self.written.clone(), self.read_changes()?);
+        let (file, stored) = (self.written.clone(), self.stored_changes()?);
+        let mut changes = Arc::unwrap_or_clone(stored);
         for (key, value) in request.values {
             let Some(value) = value else {
                 changes.reset(&key);
@@ -138,7 +141,7 @@ impl Reload {
     }
 
     async fn export(&self) -> anyhow::Result<Export> {
-        let (written, changes) = (self.written.clone(), self.read_changes()?);
+        let (written, changes) = (self.written.clone(), self.stored_changes()?);
         let export = move || Export::of(&written, &changes, environment());
         let export = tokio::task::spawn_blocking(export).await?;
         export.map_err(|error| anyhow!("{error}"))

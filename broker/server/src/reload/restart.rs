@@ -1,5 +1,7 @@
 //! Restarts a listener without changing the configuration.
 
+use std::sync::Arc;
+
 use anyhow::Context as _;
 use broker_config::Config;
 use broker_control::Control;
@@ -26,7 +28,7 @@ impl Reload {
         let opened = self.change_listeners(all).await;
         if opened.is_err() {
             // Record it as stopped, so that a start or a reload tries again.
-            self.config = closed;
+            self.config = Arc::new(closed);
             control.set_listeners(left);
         }
         let bound = opened.context(

@@ -1,5 +1,7 @@
 //! Validates and applies the cluster's configuration on this node.
 
+use std::sync::Arc;
+
 use anyhow::anyhow;
 use broker_config::{Changes, Scope, is_at_or_below};
 use broker_control::{ConfigChange, Control, SharedConfig, Values, values_of};
@@ -13,26 +15,30 @@ const ALARM: &str = "config_not_shared";
 
 impl Reload {
     /// What a change of the cluster would do here, and the cluster's values after it.
-    pub(super) async fn plan(&self, config: &SharedConfig) -> anyhow::Result<(Report, Values)> {
+    pub(super) async fn plan(&self, config: SharedConfig) -> anyhow::Result<(Report, Values)> {
         let former = self.stored_changes()?;
-        let (mut layers, _) = Layers::adopt(Changes::clone(&former), config);
         let mut request = config.change.clone().unwrap_or_default();
+        let (scope, keys) = (Scope::Cluster(config.lineage), request.values.keys());
+        let committed =
+            Vec::from_iter(keys.filter(|key| config.values.contains_key(*key)).cloned());
+        let (mut layers, _) = Layers::adopt(&former, config);
         // Any change deletes the stored values that were dropped on reading. Resetting one is valid: it applies on older nodes.
-        let is_dropped =
-            |key: &_| config.values.contains_key(key) && !layers.shared.0.contains_key(key);
+        let is_dropped = |key: &String| {
+            committed.binary_search(key).is_ok() && !layers.shared.0.contains_key(key)
+        };
         request
             .values
             .retain(|key, value| value.is_some() || !is_dropped(key));
-        layers.change_shared(&request, Scope::Cluster(config.lineage), &self.written)?;
+        layers.change_shared(&request, scope, &self.written)?;
         layers.override_inherited(&request)?;
         // This node's own values must not hide a mistake from the validation.
         let merged = layers.merged();
         if !layers.own.0.is_empty() {
             let names = Vec::from_iter(request.values.keys().filter_map(|it| Changes::key(it)));
-            let mut unhidden = merged.clone();
+            let mut unhidden = Arc::clone(&merged);
             for (key, change) in &layers.shared.0 {
                 if names.iter().any(|name| is_at_or_below(key, name)) {
-                    unhidden.set(key.clone(), change.clone());
+                    Arc::make_mut(&mut unhidden).set(key.clone(), change.clone());
                 }
             }
             if unhidden != merged {
@@ -46,28 +52,29 @@ impl Reload {
     /// Applies the cluster's values. If that fails, users and API keys are still applied.
     pub(super) async fn apply_shared(
         &mut self,
-        config: &SharedConfig,
+        config: SharedConfig,
         control: &Control,
     ) -> anyhow::Result<Report> {
         let former = self.stored_changes()?;
-        let (mut layers, inherited) = Layers::adopt(Changes::clone(&former), config);
         // What the cluster has committed needs no further confirmation.
         let request = ConfigChange {
             is_confirmed: true,
             ..config.change.clone().unwrap_or_default()
         };
+        let is_explicit = config.is_explicit;
+        let (mut layers, inherited) = Layers::adopt(&former, config);
         layers.override_inherited(&request)?;
         control.set_own_changes(&layers.own);
         let merged = layers.merged();
         let mut report = Report::default();
-        if merged != *former {
-            let applied = self.store_and_apply(merged, &request, config.is_explicit, control);
+        if merged != former {
+            let applied = self.store_and_apply(merged, &request, is_explicit, control);
             report = match applied.await {
                 Ok(report) => report,
                 Err(error) => {
                     let accounts = with_accounts(&former, &layers.merged());
-                    if accounts != *former {
-                        self.apply_accounts(&accounts, &ConfigChange::default(), control)
+                    if accounts != former {
+                        self.apply_accounts(accounts, &ConfigChange::default(), control)
                             .await?;
                     }
                     let shared = self.shared.as_ref();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow, bail};
 use broker_config::{
     CHANGES_FILE, Changes, Config, Effective, FileSnapshot, LoadError, Loaded, Scope,
-    check_tls_kept, is_written,
+    StoredChanges, check_tls_kept, is_written,
 };
 use broker_control::{
     AccessChain, BrokerHandle, ConfigChange, Control, NodeHistory, changes_of, write_private,
@@ -57,8 +57,6 @@ fn has_schema_files(value: &Effective) -> bool {
 
 /// A validated change.
 struct Validated {
-    /// All run-time changes, including the new one.
-    changes: Changes,
     /// The resulting configuration.
     loaded: Loaded,
     /// A note about edits to the file that have not been reloaded.
@@ -70,7 +68,7 @@ struct NextStart {
     file: Option<PathBuf>,
     started: Arc<[Effective]>,
     written: FileSnapshot,
-    config: Config,
+    config: Arc<Config>,
 }
 
 impl Reload {
@@ -106,6 +104,12 @@ impl Reload {
 
     /// Refuses to replicate a key or a value that a node of the cluster may not know: that node could apply no later change.
     pub(super) fn check_new_keys(&self, request: &ConfigChange) -> anyhow::Result<()> {
+        let cluster = self.broker.as_ref().and_then(BrokerHandle::cluster);
+        let level = cluster.map(|it| it.features.level);
+        let Some(level) = level.filter(|it| !request.is_node_only && *it < FeatureLevel::LATEST.0)
+        else {
+            return Ok(());
+        };
         let values = request.values.iter();
         let values =
             Effective::set_by(values.filter_map(|(key, it)| Some((&**key, it.as_deref()?))));
@@ -148,10 +152,7 @@ impl Reload {
         ];
         let new_keys = NEW_KEYS.into_iter().filter(|(key, _)| is_set(key));
         for (key, FeatureLevel(needed)) in new_keys.chain(new_values.into_iter().flatten()) {
-            if !request.is_node_only
-                && let Some(cluster) = self.broker.as_ref().and_then(BrokerHandle::cluster)
-                && cluster.features.level < needed
-            {
+            if level < needed {
                 bail!("`{key}` needs feature level {needed}: upgrade all nodes first");
             }
         }
@@ -178,8 +179,7 @@ impl Reload {
         };
         // A node's own value must not hide one of the cluster that the node has yet to apply.
         if let Some(latest) = self.unapplied.as_ref().filter(|_| request.is_node_only) {
-            let [before, after] =
-                changes.map(|it| Layers::of_node(it.clone(), Some(latest)).merged());
+            let [before, after] = changes.map(|it| Layers::of_node(it, Some(latest)).merged());
             if let Ok(before) = self.load_snapshot(before).await
                 && let Ok(after) = self.load_snapshot(after).await
             {
@@ -218,13 +218,13 @@ impl Reload {
         if request.is_dry_run {
             return self.dry_run(request).await;
         }
-        let layers = self.layers_of(self.read_changes()?);
-        let before = layers.own.clone();
+        let layers = self.layers_of(self.stored_changes()?);
+        let before = Arc::clone(&layers.own);
         let layers = self.plan_node_change(layers, request)?;
         let report = self
             .store_and_apply(layers.merged(), request, is_explicit, control)
             .await?;
-        let (node, own) = (&self.config.node, [&before, &layers.own]);
+        let (node, own) = (&self.config.node, [&*before, &*layers.own]);
         if let Err(error) = NodeHistory::record(node.data_dir.as_ref(), request, &node.name, own) {
             warn!(code = "config_history_not_written", %error, "A configuration change was applied, but could not be written to the history");
         }
@@ -236,7 +236,7 @@ impl Reload {
     /// Validates a change of the node's own values without applying it.
     pub(super) async fn dry_run(&self, request: &ConfigChange) -> anyhow::Result<Report> {
         let former = self.stored_changes()?;
-        let layers = self.plan_node_change(self.layers_of(Changes::clone(&former)), request)?;
+        let layers = self.plan_node_change(self.layers_of(Arc::clone(&former)), request)?;
         self.try_changes(&former, layers.merged(), request).await
     }
 
@@ -245,7 +245,7 @@ impl Reload {
         &self,
         request: &ConfigChange,
     ) -> anyhow::Result<AccessChain> {
-        let former = self.read_changes()?;
+        let former = self.stored_changes()?;
         let layers = self.plan_node_change(self.layers_of(former), request)?;
         let loaded = self.load_snapshot(layers.merged()).await?;
         changes::check_not_overridden(request, &loaded.values)?;
@@ -254,14 +254,14 @@ impl Reload {
     }
 
     /// The layers of the stored changes.
-    fn layers_of(&self, stored: Changes) -> Layers {
+    fn layers_of(&self, stored: Arc<Changes>) -> Layers {
         if self.is_standalone {
             Layers {
                 own: stored,
                 ..Layers::default()
             }
         } else {
-            Layers::of_node(stored, self.shared.as_ref())
+            Layers::of_node(&stored, self.shared.as_ref())
         }
     }
 
@@ -291,19 +291,19 @@ impl Reload {
     /// Stores and applies `changes`, which are the result of `request`. Only an explicit change deletes buffers at once.
     pub(super) async fn store_and_apply(
         &mut self,
-        changes: Changes,
+        changes: Arc<Changes>,
         request: &ConfigChange,
         is_explicit: bool,
         control: &Control,
     ) -> anyhow::Result<Report> {
         let (file, former) = (self.changes_file(), self.read_changes_text()?);
         let before = self.parse_changes(former.as_deref())?;
-        if *before != changes && differ_only_in_accounts(&before, &changes) {
-            self.apply_accounts(&changes, request, control).await?;
+        if before != changes && differ_only_in_accounts(&before, &changes) {
+            self.apply_accounts(changes, request, control).await?;
             return Ok(Report::default());
         }
         let dropped = self.describe_dropped(&before, &changes, request);
-        let validated = self.validate(before, changes, request).await?;
+        let validated = self.validate(&before, &changes, request).await?;
         // Validate before writing, because an invalid file would prevent the next start.
         let catalog = self
             .integration
@@ -317,9 +317,7 @@ impl Reload {
         if !request.values.is_empty() || request.restores.is_some() {
             notes.extend(self.check_streams(&validated.loaded.config).await?);
         }
-        let text = validated.changes.to_string();
-        write_private(&file, text.as_bytes())?;
-        self.stored = Some((text, Arc::new(validated.changes)));
+        self.write_changes(changes)?;
         let log_level = self.log_level.clone();
         if changes::affects(request, "log.level") {
             // An explicit change replaces a temporary override of the level.
@@ -345,11 +343,11 @@ impl Reload {
     pub(super) async fn try_changes(
         &self,
         former: &Arc<Changes>,
-        changes: Changes,
+        changes: Arc<Changes>,
         request: &ConfigChange,
     ) -> anyhow::Result<Report> {
         if request.is_about_accounts() {
-            self.read_accounts(&with_accounts(former, &changes), request)
+            self.read_accounts(with_accounts(former, &changes), request)
                 .await?;
             return Ok(Report {
                 is_dry_run: true,
@@ -359,8 +357,7 @@ impl Reload {
         let Validated {
             loaded,
             pending_edits,
-            changes,
-        } = self.validate(Arc::clone(former), changes, request).await?;
+        } = self.validate(former, &changes, request).await?;
         let mut notes = changes::warnings(request, &loaded);
         notes.extend(self.describe_dropped(former, &changes, request));
         if request.restores.is_some() {
@@ -400,22 +397,24 @@ impl Reload {
         let Some(latest) = self.unapplied.as_ref().filter(|_| request.is_node_only) else {
             return changes::describe_dropped(before, after, request);
         };
-        let [before, after] =
-            [before, after].map(|it| Layers::of_node(it.clone(), Some(latest)).merged());
+        let [before, after] = [before, after].map(|it| Layers::of_node(it, Some(latest)).merged());
         changes::describe_dropped(&before, &after, request)
     }
 
     /// The path of `changes.json`.
-    pub(super) fn changes_file(&self) -> PathBuf {
+    fn changes_file(&self) -> PathBuf {
         Path::new(&self.config.node.data_dir).join(CHANGES_FILE)
     }
 
-    /// Reads the stored changes.
-    pub(super) fn read_changes(&self) -> anyhow::Result<Changes> {
-        self.stored_changes().map(Arc::unwrap_or_clone)
+    /// Replaces the stored changes durably.
+    pub(super) fn write_changes(&mut self, changes: Arc<Changes>) -> anyhow::Result<()> {
+        let stored = StoredChanges::new(changes, self.stored.as_ref());
+        write_private(&self.changes_file(), stored.text().as_bytes())?;
+        self.stored = Some(stored);
+        Ok(())
     }
 
-    /// Like [`Self::read_changes`], without a copy.
+    /// Reads the stored changes.
     pub(super) fn stored_changes(&self) -> anyhow::Result<Arc<Changes>> {
         self.parse_changes(self.read_changes_text()?.as_deref())
     }
@@ -423,7 +422,7 @@ impl Reload {
     /// Parses the text of the stored changes, unless the result is cached.
     fn parse_changes(&self, text: Option<&str>) -> anyhow::Result<Arc<Changes>> {
         match &self.stored {
-            Some((stored, parsed)) if text == Some(stored.as_str()) => Ok(Arc::clone(parsed)),
+            Some(stored) if text == Some(stored.text()) => Ok(Arc::clone(stored.changes())),
             Some(_) | None => changes::parse_stored(text).map(Arc::new),
         }
     }
@@ -444,11 +443,12 @@ impl Reload {
     /// blocking thread.
     async fn validate(
         &self,
-        former: Arc<Changes>,
-        changes: Changes,
+        former: &Arc<Changes>,
+        changes: &Arc<Changes>,
         request: &ConfigChange,
     ) -> anyhow::Result<Validated> {
-        let (written, config) = (self.written.clone(), self.config.clone());
+        let [former, changes] = [former, changes].map(Arc::clone);
+        let (written, config) = (self.written.clone(), Arc::clone(&self.config));
         let load = spawn_blocking(move || {
             let loaded =
                 broker_config::load_incremental(&written, &changes, environment(), &config);
@@ -459,7 +459,7 @@ impl Reload {
         changes::check_not_overridden(request, &loaded.values)?;
         self.check_feature_level(&loaded.config)?;
         self.check_new_keys(request)?;
-        Box::pin(self.check_tls_kept(request, [&*former, &changes], &loaded)).await?;
+        Box::pin(self.check_tls_kept(request, [&*former, &*changes], &loaded)).await?;
         protection::check_confirmed(request, &self.config, &loaded.config)?;
         let data_dir = Path::new(&self.config.node.data_dir);
         logging::check_change(&self.config.log, &loaded.config.log, data_dir)?;
@@ -472,7 +472,6 @@ impl Reload {
         let check = spawn_blocking(move || {
             let pending_edits = next_start.check(&former, &changes, &loaded)?;
             Ok(Validated {
-                changes,
                 loaded,
                 pending_edits,
             })
@@ -509,7 +508,7 @@ impl NextStart {
         }
         let [before, after] = edited
             .as_ref()
-            .map_or([&self.config, &loaded.config], <[Config; 2]>::each_ref);
+            .map_or([&*self.config, &loaded.config], <[Config; 2]>::each_ref);
         // With the same access settings, no problem in the ACL and ban files can be new.
         let check = if access::is_equivalent(before, after) {
             start_check::check_without_access
