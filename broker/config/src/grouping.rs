@@ -43,6 +43,13 @@ pub(crate) fn group_fields(node: &mut AstNode) {
     }
 }
 
+/// Whether no field overrides a value of an earlier one. Only then does it not matter whether they are merged into an object one
+/// by one or together.
+pub(crate) fn are_disjoint(fields: &[AstField]) -> bool {
+    let mut defined = DefinedKeys::default();
+    fields.iter().all(|field| defined.add(&field.key, field))
+}
+
 impl DefinedKeys {
     /// Adds what `field` defines at `key`, the rest of its path. Returns whether it overrides nothing.
     fn add(&mut self, key: &[String], field: &AstField) -> bool {
@@ -138,6 +145,16 @@ mod tests {
         assert_eq!(repeats(&tree), 3);
         group_fields(&mut tree);
         assert_eq!(repeats(&tree), 0);
+    }
+
+    #[test]
+    fn an_included_file_that_overrides_its_own_values_is_merged_as_a_whole() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("more.conf"), "a = null\na.c = 1").unwrap();
+        let options = InternalResolveOptions::new([].into());
+        let [found, expected] = ["a.b = 1\ninclude \"more.conf\"", "a { b = 1, c = 1 }"]
+            .map(|text| resolve(parse(text, folder.path()), &options).unwrap());
+        assert_eq!(found, expected);
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Bounds on a configuration, checked on its syntax tree before any substitution is resolved.
 //!
 //! The resolver recurses and copies without bounds of its own, and opens included files as UTF-8.
-//! So [`LimitCheck`] reads every included file first, and inlines it where that keeps its meaning.
+//! So [`LimitCheck`] reads every included file first, and inlines it if it needs decoding, or if that keeps its
+//! meaning, so that its fields can be grouped.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use hocon::parser::{AstField, AstNode};
 
 use crate::document::{self, Source};
+use crate::grouping::are_disjoint;
 use crate::{Finding, Origin, read};
 
 /// Bytes of a file with all that it includes, of one variable, or of all runtime changes. Full: the configuration is refused.
@@ -243,7 +245,7 @@ impl LimitCheck {
         can_be_inlined &= self.path.is_empty() || self.substitutions.len() == substitutions;
         match (needs_inlining, can_be_inlined) {
             // The resolver reports a required file that is missing.
-            (false, _) if content.is_empty() => fields.push(field),
+            (false, true) if content.is_empty() || !are_disjoint(&content) => fields.push(field),
             (false, false) => fields.push(field),
             (_, true) => fields.extend(content),
             (true, false) => {
