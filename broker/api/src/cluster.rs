@@ -8,6 +8,7 @@ mod call;
 mod claims;
 #[cfg(test)]
 mod golden_tests;
+mod leader_wait;
 mod merge;
 mod pages;
 mod routing;
@@ -31,6 +32,7 @@ pub(crate) use self::ask::{ask_others, ask_owner, encoded};
 use self::call::{Call, RESPONSE_BYTES_MAX, Target};
 pub(crate) use self::call::{Query, caller, has_caller};
 pub(crate) use self::claims::Claims;
+pub(crate) use self::leader_wait::LeaderWait;
 pub(crate) use self::merge::Merge;
 pub(crate) use self::routing::FanOut;
 use crate::auth::Caller;
@@ -150,9 +152,10 @@ async fn route(
         // The body is buffered here, before the route's own limit applies.
         DefaultBodyLimit::max(IMPORT_BYTES_MAX).apply(&mut request);
     }
-    let call = Call::new(broker, targets, request, next).await?;
+    let call = Call::new(broker.clone(), targets, request, next).await?;
     Ok(match fan_out {
-        FanOut::Owner | FanOut::Import => call.find().await,
+        FanOut::Owner => call.find().await,
+        FanOut::Import => find_leader(&broker, &call).await,
         FanOut::Broadcast(merge) => call.broadcast(merge).await,
         FanOut::Sweep(merge) => sweep(&call, merge).await?,
         FanOut::Gather(merge) => call.gather(merge).await,
@@ -163,6 +166,18 @@ async fn route(
             call.local().await
         }
     })
+}
+
+/// The response of the node that leads a session's partition. All others answer 404.
+async fn find_leader(broker: &BrokerHandle, call: &Call) -> Response {
+    let mut wait = LeaderWait::new(broker);
+    loop {
+        let response = call.find().await;
+        if response.status() != StatusCode::NOT_FOUND || !wait.pause().await {
+            return response;
+        }
+        REQUEST_STATE.with(|state| state.failed_nodes.borrow_mut().clear());
+    }
 }
 
 /// A broadcast that must reach every running node. The others have taken over what a stopped one held.

@@ -44,7 +44,7 @@ pub(crate) async fn ask_others(
     (answers, failure)
 }
 
-/// The first answer that is not 404, beginning with the `local` one; `None` if all nodes answer 404.
+/// The `local` answer unless it is 404, or else that of another node, preferring a success; `None` if all nodes answer 404.
 pub(crate) async fn ask_owner(
     broker: &BrokerHandle,
     local: Result<Value, Problem>,
@@ -58,7 +58,11 @@ pub(crate) async fn ask_owner(
         return local.map(Some);
     }
     let (answers, failure) = ask_others(broker, method, path, body).await;
-    let found = answers.into_iter().find(is_owner);
+    // A node that is stopping or overloaded fails even if it is not the owner.
+    let found = answers
+        .into_iter()
+        .filter(is_owner)
+        .min_by_key(Result::is_err);
     found.or_else(|| failure.map(Err)).transpose()
 }
 

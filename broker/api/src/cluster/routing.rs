@@ -14,7 +14,7 @@ pub(crate) enum FanOut {
     NamedInPathIfUp,
     /// To the node that has the client.
     Owner,
-    /// The same, with a body of up to `IMPORT_BYTES_MAX`.
+    /// To the leader of the client's partition, which is waited for, with a body of up to `IMPORT_BYTES_MAX`.
     Import,
     /// A change to node-local state, sent to all nodes.
     Broadcast(Merge),

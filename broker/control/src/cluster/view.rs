@@ -43,6 +43,8 @@ pub struct ClusterView {
     pub has_left: bool,
     /// Why this node is not ready, if it is not.
     pub unready: Option<Unready>,
+    /// How long a client or a request waits for the leader of a partition.
+    pub session_wait: Duration,
     /// The number of TLS failures with other nodes, by reason.
     pub tls_failures: [(&'static str, u64); 5],
     /// This node's evacuation or rebalance, if one is active.

@@ -1,13 +1,15 @@
 """Offline sessions, and imports of sessions and messages, through the API."""
 
 import base64
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
 import replicated
 from bridges import call, ok
-from broker import until
+from broker import Broker, until
 from replicated import PERSISTENT
 
 pytestmark = pytest.mark.skein
@@ -166,10 +168,7 @@ def test_imports_reach_their_leaders_and_survive_a_lost_node(start, tmp_path, id
     replicated.wait_until_serving(nodes)
     names = [f"c{number}" for number in range(12)]
     for name in names:
-        assert until(
-            lambda name=name: call(nodes[0], "PUT", f"/clients/{name}/session", session(name, "a"))[0] == 200,
-            "it is imported",
-        )
+        assert store(nodes[0], name, "a") == ("created", 1, 0)
         assert "reason_code" not in ok(nodes[1], "POST", "/publish", message(name, "b"))
         ok(nodes[2], "POST", f"/clients/{name}/subscribe", {"topic": "all", "qos": 1})
     assert ok(nodes[1], "POST", "/publish", message("nobody", "x"))["reason_code"] == 16
@@ -192,3 +191,16 @@ def test_imports_reach_their_leaders_and_survive_a_lost_node(start, tmp_path, id
     until(lambda: listed(nodes[1], "delayed") == {"later": "x"}, "the delayed message is loaded")
     for name in names:
         assert replicated.collect(nodes[1], name, 3) == ["a", "b", "c"]
+
+
+def test_imports_wait_for_their_leaders(start: Callable[..., Broker], tmp_path: Path, idle: Broker) -> None:
+    nodes = replicated.form(start, tmp_path, idle, {"cluster.session_wait": "25s"})
+    replicated.lose(nodes[2])
+    names = [f"c{number}" for number in range(24)]
+    with ThreadPoolExecutor(len(names)) as pool:
+        answers = list(
+            pool.map(lambda name: ok(nodes[0], "PUT", f"/clients/{name}/session", session(name, "a")), names)
+        )
+    assert not any("failed_nodes" in answer for answer in answers)
+    for name in names:
+        assert ok(nodes[1], "GET", f"/clients/{name}")["mqueue_len"] == 1

@@ -2,12 +2,15 @@
 
 import json
 import urllib.error
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
 import wire
 from bridges import call, ok
-from broker import until
+from broker import Broker, until
 from replicated import PERSISTENT, connect, form, leader, lose, store_session, wait_until_replicated
 
 pytestmark = pytest.mark.skein
@@ -215,3 +218,28 @@ def test_in_a_cluster_commands_outlive_the_node_of_their_device(start, tmp_path,
     for command, state in zip(commands, ["withdrawn"] * 4 + ["delivered", "answered"], strict=True):
         for node in nodes:
             becomes(node, command, state)
+
+
+def test_commands_wait_for_the_leader_of_their_session(
+    start: Callable[..., Broker], tmp_path: Path, idle: Broker
+) -> None:
+    nodes = form(start, tmp_path, idle, {"cluster.session_wait": "25s"})
+    sleep(nodes[0])
+    home = leader(nodes, "d")
+    lose(next(node for node in nodes if node is not home))
+    # A third of their sessions belong to the lost node's partitions.
+    payloads = [str(number) for number in range(24)]
+    with ThreadPoolExecutor(len(payloads)) as pool:
+        commands = list(pool.map(lambda payload: send(home, payload), payloads))
+    for command in commands:
+        becomes(home, command, "queued")
+    assert ok(home, "GET", "/clients/d")["mqueue_len"] == len(payloads)
+
+
+def test_a_command_that_a_limit_refuses_names_the_cause(start: Callable[..., Broker]) -> None:
+    broker = start({"mqtt.max_subscriptions": 1})
+    sleep(broker)
+    status, answer = call(broker, "POST", "/request", {"topic": TOPIC, "payload": "open", "wait": False})
+    assert status == 503
+    assert answer["message"].startswith("the command was not sent: the limits on subscriptions")
+    assert ok(broker, "GET", "/clients/d")["mqueue_len"] == 0

@@ -50,6 +50,7 @@ impl Nodes {
             disk_bytes: self.disk_bytes(),
             has_left: self.has_left(),
             unready: *self.unready.borrow(),
+            session_wait: self.own.replication.session_wait,
             tls_failures: self.own.tls.failures(),
             features: self.features(&table),
             evacuation: None,

@@ -23,7 +23,7 @@ use wire_mqtt::{Publish, PublishProperties};
 
 use super::{ReplyMatcher, RequestMessage, check_scope, expiry_s, parse_topic};
 use crate::auth::Namespace;
-use crate::cluster::{ask_others, ask_owner, encoded};
+use crate::cluster::{LeaderWait, ask_others, ask_owner, encoded};
 use crate::request::{
     Body, ErrorCode, PageSpec, PathParams, Problem, Subjects, apply_on_owner, gather, time,
 };
@@ -154,7 +154,11 @@ pub(super) async fn send(
     });
     make_room(broker, namespace).await?;
     namespace.charge(broker, 1, size(&command)).await?;
-    create_session(context, session_of(namespace, serial), &session).await?;
+    let created = create_session(context, &session_of(namespace, serial), &session).await;
+    created.map_err(|problem| Problem {
+        message: format!("the command was not sent: {}", problem.message),
+        ..problem
+    })?;
     let published = publish_charged(broker, namespace, vec![command]).await;
     published.map_err(|problem| Problem {
         message: format!("{}; the command's ID is {id}", problem.message),
@@ -292,21 +296,52 @@ async fn find_device(
     }
 }
 
-/// Creates an offline session on the node that leads its partition.
-async fn create_session(context: &Context, client: String, session: &Value) -> Result<(), Problem> {
-    let path = format!("/clients/{}/session", encoded(&client));
+/// Creates an offline session on the node that leads its partition, and waits for one if the partition is moving.
+async fn create_session(context: &Context, client: &str, session: &Value) -> Result<(), Problem> {
+    let mut wait = LeaderWait::new(&context.broker);
+    loop {
+        match import_on_leader(context, client, session).await {
+            Ok(imported) => return check_imported(&imported),
+            Err(it) if it.status == StatusCode::SERVICE_UNAVAILABLE && wait.pause().await => {}
+            Err(problem) => return Err(problem),
+        }
+    }
+}
+
+/// One attempt to import a session. It may be repeated after any failure.
+async fn import_on_leader(
+    context: &Context,
+    client: &str,
+    session: &Value,
+) -> Result<Value, Problem> {
+    let path = format!("/clients/{}/session", encoded(client));
     let body = serde_json::from_value(session.clone());
     let body = Body(body.map_err(|error| Problem::bad_request(error.to_string()))?);
     let locks = Extension(ImportLocks::default());
-    let local = import_session(context.clone(), locks, PathParams(client), body).await;
+    let local = import_session(context.clone(), locks, PathParams(client.to_owned()), body).await;
     let local = local.map(|Json(imported)| json!(imported));
     let imported = ask_owner(&context.broker, local, &Method::PUT, &path, session).await?;
-    let imported = imported.unwrap_or_default();
-    if imported["messages_added"] == 1 && imported["subscriptions_refused"] == json!([]) {
-        return Ok(());
+    imported.ok_or_else(|| {
+        Problem::unavailable("the session's partition has no reachable leader; repeat the request")
+    })
+}
+
+/// Checks that a command's session is complete. It is `updated` if an earlier attempt has created it.
+fn check_imported(imported: &Value) -> Result<(), Problem> {
+    if imported["result"] != "created" && imported["result"] != "updated" {
+        let message = "a client uses the ID of the command's session; repeat the request";
+        return Err(Problem::unavailable(message));
     }
-    let message = "the command was not sent: the session for its reply could not be stored";
-    Err(Problem::unavailable(message))
+    if imported["messages_refused"] != 0 {
+        let message =
+            "the limits of the store or of a queue leave no room for the command's description";
+        return Err(Problem::unavailable(message));
+    }
+    if imported["subscriptions_refused"] != json!([]) {
+        let message = "the limits on subscriptions or topics refuse the subscriptions for the command's reply";
+        return Err(Problem::unavailable(message));
+    }
+    Ok(())
 }
 
 fn id_of(serial: Serial) -> String {
