@@ -7,6 +7,7 @@ mod link;
 mod pool;
 mod publisher;
 mod quic_timers;
+mod requests;
 mod session;
 mod subscriber;
 mod transport;

@@ -227,6 +227,6 @@ fn start_runtime() -> io::Result<Runtime> {
         .map_err(|_| io::Error::other("a thread panicked"))?
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,7 +4,7 @@ use core::ops::Deref;
 use core::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use core::time::Duration;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::consumer::{BaseConsumer, ConsumerContext, Rebalance};
@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::layout::Layout;
 use super::record::Record;
+use crate::runtime::lock;
 
 /// Topics after which a producer is replaced: the library never forgets one, even a missing one.
 const TOPICS_MAX: usize = 4096;
@@ -244,8 +245,4 @@ fn describe(error: &KafkaError) -> String {
     }
     let code = error.rdkafka_error_code();
     code.map_or_else(|| error.to_string(), |code| code.to_string())
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -11,11 +11,12 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use super::client::{Producer, lock};
+use super::client::Producer;
 use super::layout::Layout;
 use super::queue::{Item, ItemId, Queue, Ticket};
 use super::record::Partitioning;
 use crate::contract::Failure;
+use crate::runtime::lock;
 
 /// How long librdkafka collects the records of a partition after the first.
 pub(super) const LINGER: Duration = Duration::from_millis(5);

@@ -1,11 +1,15 @@
 //! One MQTT connection: drives a [`Client`] over a transport.
 
+use core::future::poll_fn;
+use core::pin::Pin;
+use core::task::{Context, Poll};
 use core::time::Duration;
 use std::collections::VecDeque;
 
 use broker_net::describe;
 use bytes::Bytes;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead as _, AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _, ReadBuf};
+use tokio::time::Sleep;
 use wire_client::{Acknowledge, Client, Delivery, Event, Settings, State, VerbError};
 use wire_framing::{Subprotocol, UpgradeRequest, WebSocketClient};
 use wire_message::{Instant, TopicFilter, TopicRef};
@@ -74,6 +78,8 @@ pub(super) struct Link {
     packets: Vec<u8>,
     output: Vec<u8>,
     needs_flush: bool,
+    /// Due no later than the client's timeout, which is only ever postponed.
+    timer: Pin<Box<Sleep>>,
     epoch: tokio::time::Instant,
 }
 
@@ -112,6 +118,7 @@ impl Link {
             packets: Vec::new(),
             output,
             needs_flush: false,
+            timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             epoch: tokio::time::Instant::now(),
         };
         link.client.tolerate_size_refusals();
@@ -139,6 +146,15 @@ impl Link {
         self.write(|client, now, out| client.unsubscribe(&[filter], UserProperties::NONE, now, out))
     }
 
+    /// Writes the acknowledgements of received messages.
+    pub(super) fn acknowledge(&mut self, packet_ids: Vec<PacketId>) {
+        for id in packet_ids {
+            // This fails only if the connection is lost.
+            _ = self
+                .write(|client, now, out| client.acknowledge(id, ReasonCode::Success, now, out));
+        }
+    }
+
     /// Sends what has been written and a DISCONNECT, so that the broker has all acknowledgements.
     pub(super) async fn close(mut self) {
         // This fails only if the connection is lost.
@@ -154,7 +170,7 @@ impl Link {
         _ = tokio::time::timeout(CLOSE_TIMEOUT, finish).await;
     }
 
-    /// Calls a method of the client that writes a packet. Later turns send it.
+    /// Calls a method of the client that writes a packet. Later turns send it, or [`Self::send`].
     pub(super) fn write<T>(
         &mut self,
         operation: impl FnOnce(&mut Client, Instant, &mut Vec<u8>) -> Result<T, VerbError>,
@@ -180,42 +196,74 @@ impl Link {
         }
     }
 
-    /// Waits for one read, write or time-out, and handles it. Cancel-safe.
+    /// Waits for a read, a write or a time-out, and handles it. Cancel-safe.
     pub(super) async fn turn(&mut self) -> Result<(), String> {
-        self.frame();
-        let due = self.client.next_timeout();
-        let pause = due.map_or(Duration::from_hours(1), |due| due.since(self.now()));
-        let (writer, output) = (&mut self.writer, &self.output);
-        let must_write = !output.is_empty() || self.needs_flush;
+        poll_fn(|context| self.poll_turn(context)).await
+    }
+
+    /// Polls [`Self::turn`].
+    pub(super) fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<Result<(), String>> {
+        if let Some(watchdog) = &mut self.watchdog {
+            watchdog.check(context)?;
+        }
+        if self.read(context)? | self.send(context)? | self.keep_alive(context)? {
+            Poll::Ready(Ok(()))
+        } else {
+            Poll::Pending
+        }
+    }
+
+    /// Handles one read, and returns whether there was input.
+    fn read(&mut self, context: &mut Context<'_>) -> Result<bool, String> {
         // A peer that sends and does not read must not fill the output with acknowledgements.
-        let may_read = output.len() < MQTT_PENDING_BYTES_MAX + MQTT_PACKET_BYTES_MAX as usize;
-        let write = async {
-            if output.is_empty() {
-                writer.flush().await.map(|()| 0)
-            } else {
-                writer.write(output).await
-            }
-        };
-        let watchdog = &mut self.watchdog;
-        let expired = async { Some(watchdog.as_mut()?.expired().await) };
-        let lost = |error: std::io::Error| format!("connection lost: {}", describe(&error));
-        tokio::select! {
-            count = self.reader.read(&mut self.input), if may_read => match count.map_err(lost)? {
-                0 => Err("the broker closed the connection".to_owned()),
-                count => self.receive(count),
-            },
-            count = write, if must_write => {
-                let count = count.map_err(lost)?;
-                self.output.drain(..count);
-                self.needs_flush = count > 0;
-                Ok(())
-            }
-            Some(reason) = expired => Err(reason),
-            () = tokio::time::sleep(pause) => {
-                let result = self.client.handle_timeout(self.now(), &mut self.packets);
-                result.map_err(|error| error.to_string())
+        if self.output.len() >= MQTT_PENDING_BYTES_MAX + MQTT_PACKET_BYTES_MAX as usize {
+            return Ok(false);
+        }
+        let mut input = ReadBuf::new(&mut self.input);
+        let read = Pin::new(&mut self.reader).poll_read(context, &mut input);
+        if read.map_err(|error| lost(&error))?.is_pending() {
+            return Ok(false);
+        }
+        match input.filled().len() {
+            0 => Err("the broker closed the connection".to_owned()),
+            count => self.receive(count).map(|()| true),
+        }
+    }
+
+    /// Sends as much as the transport takes, and returns whether that was anything. `context` is woken when it takes more.
+    pub(super) fn send(&mut self, context: &mut Context<'_>) -> Result<bool, String> {
+        self.frame();
+        let (mut writer, mut sent) = (Pin::new(&mut self.writer), 0);
+        while sent < self.output.len()
+            && let Poll::Ready(count) = writer.as_mut().poll_write(context, &self.output[sent..])
+        {
+            match count.map_err(|error| lost(&error))? {
+                0 => return Err(lost(&std::io::ErrorKind::WriteZero.into())),
+                count => sent += count,
             }
         }
+        self.output.drain(..sent);
+        if (sent > 0 || self.needs_flush) && self.output.is_empty() {
+            let flushed = writer.poll_flush(context).map_err(|error| lost(&error))?;
+            self.needs_flush = flushed.is_pending();
+        }
+        Ok(sent > 0)
+    }
+
+    /// Handles the client's timeout, and returns whether it was due.
+    fn keep_alive(&mut self, context: &mut Context<'_>) -> Result<bool, String> {
+        while let Some(due) = self.client.next_timeout()
+            && self.timer.as_mut().poll(context).is_ready()
+        {
+            let now = self.now();
+            if due <= now {
+                let result = self.client.handle_timeout(now, &mut self.packets);
+                return result.map(|()| true).map_err(|error| error.to_string());
+            }
+            let due = self.epoch + due.since(Instant::ZERO);
+            self.timer.as_mut().reset(due);
+        }
+        Ok(false)
     }
 
     fn receive(&mut self, count: usize) -> Result<(), String> {
@@ -251,6 +299,10 @@ impl Link {
     fn now(&self) -> Instant {
         Instant::ZERO + self.epoch.elapsed()
     }
+}
+
+fn lost(error: &std::io::Error) -> String {
+    format!("connection lost: {}", describe(error))
 }
 
 /// Queues what `event` brings. Returns the reason if it ends the connection.

@@ -11,7 +11,7 @@ use wire_message::Qos;
 use wire_mqtt::{ReasonCode, VARINT_MAX, Version};
 
 use super::link::reason;
-use super::session::Request;
+use super::requests::Request;
 use super::{Mqtt, Pool};
 use crate::contract::{Action, Batching, Failure, Settings};
 use crate::plan::republish;
@@ -72,7 +72,7 @@ pub(crate) struct Message {
 impl Action for Publisher {
     type Connector = Mqtt;
     type Parameters = PublisherParameters;
-    type Item = Arc<Message>;
+    type Item = Message;
 
     fn new(parameters: PublisherParameters, connector: &Mqtt) -> Result<Self, Error> {
         let payload = parameters.payload.map(|it| it.source());
@@ -97,20 +97,20 @@ impl Action for Publisher {
         Batching::new(256, self.pool_size)
     }
 
-    fn render(&self, output: &Output<'_>, entry: &Entry) -> Result<Arc<Message>, String> {
+    fn render(&self, output: &Output<'_>, entry: &Entry) -> Result<Message, String> {
         let mut message = self.republish.render(output).map_err(|it| it.to_string())?;
         if !self.has_properties {
             (message.properties, message.expiry_interval_s) = (&[], None);
         }
-        Ok(Arc::new(Message {
+        Ok(Message {
             key: entry.key,
             packet: encode(&message).ok_or("the message is too large for MQTT")?,
             qos: message.qos,
             expiry_interval_s: message.expiry_interval_s,
-        }))
+        })
     }
 
-    async fn send(&self, pool: &Pool, messages: &[Arc<Message>]) -> Result<(), Failure> {
+    async fn send(&self, pool: &Pool, messages: &[Message]) -> Result<(), Failure> {
         let no_local = pool.no_local_session().await;
         let no_local = no_local.map_err(Failure::Unavailable)?;
         let connections = pool.publishers();
@@ -122,9 +122,11 @@ impl Action for Publisher {
                 Some(session) => Arc::clone(session),
                 None => pool.publisher(index.unwrap_or_default()).await,
             };
-            let request = Request::Publish(Arc::clone(message));
-            let answer = session.request(request).await;
+            let answer = session.write(Request::Publish(message)).await;
             answers.push((session, answer));
+        }
+        for run in answers.chunk_by(|one, other| Arc::ptr_eq(&one.0, &other.0)) {
+            run[0].0.flush();
         }
         let mut results = Vec::with_capacity(answers.len());
         for (session, answer) in answers {
@@ -137,29 +139,26 @@ impl Action for Publisher {
 
 /// The packet for `message`, whose properties are encoded already.
 fn encode(message: &Republished<'_>) -> Option<Vec<u8>> {
-    fn varint(value: usize) -> Option<Vec<u8>> {
+    fn push_varint(packet: &mut Vec<u8>, value: usize) -> Option<()> {
         let mut value = u32::try_from(value).ok().filter(|&it| it <= VARINT_MAX)?;
-        let mut bytes = Vec::new();
         while value > 0x7f {
-            bytes.push(value.to_le_bytes()[0] | 0x80);
+            packet.push(value.to_le_bytes()[0] | 0x80);
             value >>= 7;
         }
-        bytes.push(value.to_le_bytes()[0]);
-        Some(bytes)
+        packet.push(value.to_le_bytes()[0]);
+        Some(())
     }
-    let topic = message.topic.as_str().as_bytes();
-    let body: [&[u8]; 5] = [
-        &u16::try_from(topic.len()).ok()?.to_be_bytes(),
-        topic,
-        &varint(message.properties.len())?,
-        message.properties,
-        message.payload,
-    ];
-    let mut packet = vec![0x30 | u8::from(message.retain)];
-    packet.extend(varint(body.iter().map(|part| part.len()).sum())?);
-    for part in body {
-        packet.extend_from_slice(part);
-    }
+    let (topic, properties) = (message.topic.as_str().as_bytes(), message.properties);
+    let prefix = (properties.len() | 1).ilog2() as usize / 7 + 1;
+    let length = 2 + topic.len() + prefix + properties.len() + message.payload.len();
+    let mut packet = Vec::with_capacity(5 + length);
+    packet.push(0x30 | u8::from(message.retain));
+    push_varint(&mut packet, length)?;
+    packet.extend(u16::try_from(topic.len()).ok()?.to_be_bytes());
+    packet.extend(topic);
+    push_varint(&mut packet, properties.len())?;
+    packet.extend(properties);
+    packet.extend(message.payload);
     Some(packet)
 }
 

@@ -3,12 +3,14 @@
 //! QUIC's idle timeout notices a dead link quickly only at the price of frequent pings. The bridge
 //! has none, and limits how long sent data may stay unacknowledged, like `TCP_USER_TIMEOUT`.
 
+use core::pin::Pin;
 use core::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use core::task::Context;
 use core::time::Duration;
 use std::sync::Arc;
 
 use quinn::{Connection, ConnectionError, MtuDiscoveryConfig, TransportConfig};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, Sleep, sleep};
 
 /// Leaves time for retransmissions, however short the keep-alive is.
 const SHORTEST_ACK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,7 +57,7 @@ impl QuicTimers {
         Watchdog {
             timers: self.clone(),
             connection,
-            sampled_at: now,
+            next_sample: Box::pin(sleep(SAMPLE_INTERVAL)),
             frames_sent: 0,
             acks_received: 0,
             acknowledged_at: now,
@@ -68,7 +70,7 @@ impl QuicTimers {
 pub(super) struct Watchdog {
     timers: QuicTimers,
     connection: Connection,
-    sampled_at: Instant,
+    next_sample: Pin<Box<Sleep>>,
     frames_sent: u64,
     acks_received: u64,
     acknowledged_at: Instant,
@@ -76,17 +78,19 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
-    /// Waits until the link counts as dead, and returns why. Cancel-safe.
-    pub(super) async fn expired(&mut self) -> String {
-        let limit = self.timers.ack_timeout;
-        while self
-            .waiting_since
-            .is_none_or(|since| self.sampled_at < since + limit)
-        {
-            sleep_until(self.sampled_at + SAMPLE_INTERVAL).await;
-            self.sample(Instant::now());
+    /// Fails if the link counts as dead. `context` is woken for the next check.
+    pub(super) fn check(&mut self, context: &mut Context<'_>) -> Result<(), String> {
+        while self.next_sample.as_mut().poll(context).is_ready() {
+            let (now, limit) = (Instant::now(), self.timers.ack_timeout);
+            self.sample(now);
+            if self.waiting_since.is_some_and(|since| now >= since + limit) {
+                return Err(format!(
+                    "connection lost: no acknowledgement within {limit:?}"
+                ));
+            }
+            self.next_sample.as_mut().reset(now + SAMPLE_INTERVAL);
         }
-        format!("connection lost: no acknowledgement within {limit:?}")
+        Ok(())
     }
 
     fn sample(&mut self, now: Instant) {
@@ -101,7 +105,7 @@ impl Watchdog {
         } else if sent != self.frames_sent {
             self.waiting_since.get_or_insert(now);
         }
-        (self.sampled_at, self.frames_sent, self.acks_received) = (now, sent, acks);
+        (self.frames_sent, self.acks_received) = (sent, acks);
     }
 }
 

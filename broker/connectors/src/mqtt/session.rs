@@ -1,34 +1,22 @@
 //! One connection of the pool, and its task. It also serves the sources that share it.
+//!
+//! Callers write to the transport themselves. The task reads, keeps the connection alive, and sends what the transport did not take at once.
 
 use core::convert::Infallible;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use core::future::poll_fn;
+use core::task::{Context, Poll, Waker};
+use std::sync::{Arc, Mutex};
 
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, SetOnce, watch};
 use tokio::task::JoinSet;
-use wire_client::VerbError;
-use wire_message::Qos;
-use wire_mqtt::{PacketId, Publish, PublishProperties, ReasonCode, Side, Version};
+use wire_mqtt::ReasonCode;
 
 use super::inbox::Inbox;
-use super::link::{Incoming, Link};
-use super::publisher::Message;
+use super::link::Link;
+use super::requests::{Answer, Request, Requests};
 use super::subscriber::Subscription;
 use crate::contract::{Failure, SourceSettings};
-
-/// Requests that wait for the task. Further callers wait for room.
-const QUEUE_REQUESTS: usize = 256;
-
-pub(super) enum Request {
-    Publish(Arc<Message>),
-    Subscribe(Subscription),
-    Unsubscribe(String),
-}
-
-/// The broker's reason code, or why there is none.
-type Answer = Result<ReasonCode, Failure>;
-
-type Queued = (Request, oneshot::Sender<Answer>);
+use crate::runtime::lock;
 
 /// What a connection does besides publishing.
 #[derive(Default)]
@@ -44,81 +32,127 @@ pub(super) struct Sharing {
 /// Dropping it closes the connection.
 pub(super) struct Session {
     pub(super) inbox: watch::Sender<Inbox>,
-    queue: mpsc::Sender<Queued>,
-    ended: Arc<OnceLock<String>>,
+    shared: Arc<Shared>,
     _task: JoinSet<()>,
+}
+
+/// What the callers and the task share.
+struct Shared {
+    /// `None` once the connection has ended.
+    open: Mutex<Option<Open>>,
+    /// Wakes the callers that wait for room.
+    room: Notify,
+    /// Why the connection has ended. It is set before `open` is cleared.
+    ended: SetOnce<String>,
+}
+
+struct Open {
+    requests: Requests,
+    task: Waker,
+}
+
+impl Shared {
+    /// Calls `act` unless the connection has ended.
+    fn with<T>(&self, act: impl FnOnce(&mut Open) -> T) -> Option<T> {
+        lock(&self.open).as_mut().map(act)
+    }
+
+    fn poll_turn(&self, context: &mut Context<'_>) -> Poll<Result<(), String>> {
+        let polled = self.with(|open| {
+            open.task.clone_from(context.waker());
+            open.requests.link.poll_turn(context)
+        });
+        polled.expect("only the task ends the connection")
+    }
 }
 
 impl Session {
     pub(super) fn spawn(link: Link, sharing: Sharing) -> Self {
-        let (queue, requests) = mpsc::channel(QUEUE_REQUESTS);
         let inbox = watch::Sender::new(Inbox::new(sharing.is_persistent));
+        let open = Open {
+            requests: Requests::new(link, sharing.is_persistent),
+            task: Waker::noop().clone(),
+        };
+        let shared = Arc::new(Shared {
+            open: Mutex::new(Some(open)),
+            room: Notify::new(),
+            ended: SetOnce::new(),
+        });
         let mut driver = Driver {
-            link,
+            shared: Arc::clone(&shared),
             sharing,
             inbox: inbox.clone(),
-            requests,
-            next: None,
-            unanswered: BTreeMap::new(),
-            subscribed: BTreeSet::new(),
         };
         driver.update_sources();
-        let (ended, mut task) = (Arc::new(OnceLock::new()), JoinSet::new());
-        let end = Arc::clone(&ended);
+        let mut task = JoinSet::new();
         task.spawn(async move {
-            // The reason is set before the requests are dropped.
             let Err(reason) = driver.run().await;
-            _ = end.set(reason);
+            _ = driver.shared.ended.set(reason);
+            *lock(&driver.shared.open) = None;
+            driver.shared.room.notify_waiters();
         });
         Self {
             inbox,
-            queue,
-            ended,
+            shared,
             _task: task,
         }
     }
 
     pub(super) fn check(&self) -> Result<(), String> {
-        self.ended.get().cloned().map_or(Ok(()), Err)
+        self.shared.ended.get().cloned().map_or(Ok(()), Err)
     }
 
     /// Waits until the connection has ended, and returns why.
     pub(super) async fn ended(&self) -> String {
-        self.queue.closed().await;
-        let reason = self.check().err();
-        reason.unwrap_or_else(|| "connection lost".to_owned())
+        self.shared.ended.wait().await.clone()
     }
 
-    /// Queues `request`, whose result [`Self::answer`] gives.
-    pub(super) async fn request(&self, request: Request) -> oneshot::Receiver<Answer> {
-        let (reply, answer) = oneshot::channel();
-        _ = self.queue.send((request, reply)).await;
-        answer
+    /// Waits for room, and writes `request`. [`Self::flush`] sends it, and [`Self::answer`] gives its result.
+    pub(super) async fn write(&self, request: Request<'_>) -> Answer {
+        loop {
+            let room = self.shared.room.notified();
+            match self.shared.with(|open| open.requests.write(request)) {
+                Some(Some(answer)) => return answer,
+                Some(None) => self.flush(),
+                None => return Answer::Known(Err(Failure::Retry(self.ended().await))),
+            }
+            room.await;
+        }
+    }
+
+    /// Sends what has been written. The task takes over if the transport is full or fails.
+    pub(super) fn flush(&self) {
+        let has_sent = self.shared.with(|Open { requests, task }| {
+            let sent = requests.link.send(&mut Context::from_waker(task));
+            sent.inspect_err(|_| task.wake_by_ref()) == Ok(true)
+        });
+        if has_sent == Some(true) {
+            self.shared.room.notify_waiters();
+        }
     }
 
     /// Returns when the UNSUBSCRIBE is written, or the connection is lost.
-    pub(super) async fn unsubscribe(&self, filter: String) {
-        let answer = self.request(Request::Unsubscribe(filter)).await;
-        _ = answer.await;
+    pub(super) async fn unsubscribe(&self, filter: &str) {
+        self.write(Request::Unsubscribe(filter)).await;
+        self.flush();
     }
 
-    pub(super) async fn answer(&self, answer: oneshot::Receiver<Answer>) -> Answer {
-        match answer.await {
-            Ok(answer) => answer,
-            Err(_) => Err(Failure::Retry(self.ended().await)),
+    /// The broker's reason code, or why there is none.
+    pub(super) async fn answer(&self, answer: Answer) -> Result<ReasonCode, Failure> {
+        match answer {
+            Answer::Known(result) => result,
+            Answer::Awaited(code) => match code.await {
+                Ok(code) => Ok(code),
+                Err(_) => Err(Failure::Retry(self.ended().await)),
+            },
         }
     }
 }
 
 struct Driver {
-    link: Link,
+    shared: Arc<Shared>,
     sharing: Sharing,
     inbox: watch::Sender<Inbox>,
-    requests: mpsc::Receiver<Queued>,
-    /// The request that did not fit into the window.
-    next: Option<Queued>,
-    unanswered: BTreeMap<PacketId, oneshot::Sender<Answer>>,
-    subscribed: BTreeSet<String>,
 }
 
 impl Driver {
@@ -126,18 +160,16 @@ impl Driver {
         let mut confirmations = self.inbox.subscribe();
         loop {
             self.acknowledge();
-            self.write_requests();
-            let takes_more = self.next.is_none() && self.link.has_room();
             let has_room = self.inbox.borrow().has_room();
             let mut turn = Ok(());
             tokio::select! {
-                result = self.link.turn(), if has_room => turn = result,
-                Some(request) = self.requests.recv(), if takes_more => self.next = Some(request),
+                result = poll_fn(|context| self.shared.poll_turn(context)), if has_room => turn = result,
                 Some(()) = changed(self.sharing.sources.as_mut()) => self.update_sources(),
                 _ = confirmations.changed() => {}
             }
             self.take_incoming();
             turn?;
+            self.shared.room.notify_waiters();
         }
     }
 
@@ -162,101 +194,27 @@ impl Driver {
             }
         }
         let is_obsolete = |topic: &String| sharing.iter().all(|it| it.1.topic != *topic);
-        for topic in self.subscribed.extract_if(.., is_obsolete) {
-            // This fails only if the connection is lost.
-            _ = self.link.unsubscribe(&topic);
-        }
+        self.shared
+            .with(|open| open.requests.unsubscribe_if(is_obsolete));
         self.inbox.send_modify(|inbox| inbox.set_sources(sharing));
     }
 
-    fn acknowledge(&mut self) {
+    fn acknowledge(&self) {
         let mut packet_ids = Vec::new();
         // No source waits for this change.
         self.inbox.send_if_modified(|inbox| {
             packet_ids = inbox.take_confirmed();
             false
         });
-        for id in packet_ids {
-            // This fails only if the connection is lost.
-            _ = self
-                .link
-                .write(|client, now, out| client.acknowledge(id, ReasonCode::Success, now, out));
-        }
-    }
-
-    fn write_requests(&mut self) {
-        while self.link.has_room()
-            && let Some((request, reply)) =
-                self.next.take().or_else(|| self.requests.try_recv().ok())
-        {
-            if reply.is_closed() {
-                continue;
-            }
-            let written = match &request {
-                Request::Subscribe(subscription) => {
-                    self.subscribed.insert(subscription.topic.clone());
-                    subscription.send(&mut self.link).map(Some)
-                }
-                Request::Unsubscribe(filter) => self.link.unsubscribe(filter).map(|_| None),
-                Request::Publish(message) => {
-                    match Publish::decode(&message.packet, Version::V5, Side::Server) {
-                        Ok(publish) => self.publish(publish, message),
-                        Err(error) => {
-                            _ = reply.send(Err(Failure::Rejected(error.to_string())));
-                            continue;
-                        }
-                    }
-                }
-            };
-            match written {
-                Ok(Some(id)) => _ = self.unanswered.insert(id, reply),
-                Ok(None) => _ = reply.send(Ok(ReasonCode::Success)),
-                Err(VerbError::WindowFull) => {
-                    self.next = Some((request, reply));
-                    break;
-                }
-                Err(error) => _ = reply.send(Err(Failure::Rejected(error.to_string()))),
-            }
-        }
-    }
-
-    fn publish(
-        &mut self,
-        mut publish: Publish<'_>,
-        message: &Message,
-    ) -> Result<Option<PacketId>, VerbError> {
-        // A resumed session may know the packet ID from before a restart, and at QoS 2 the broker
-        // would then discard the new message as a duplicate.
-        publish.qos = match message.qos {
-            Qos::ExactlyOnce if self.sharing.is_persistent => Qos::AtLeastOnce,
-            qos @ (Qos::AtMostOnce | Qos::AtLeastOnce | Qos::ExactlyOnce) => qos,
-        };
-        publish.properties.expiry_interval_s = message.expiry_interval_s;
-        self.link.write(|client, now, out| {
-            if client.version() != Version::V5 {
-                publish.properties = PublishProperties::default();
-            }
-            publish.qos = publish.qos.min(client.maximum_qos());
-            client.publish(&publish, now, out)
-        })
+        self.shared
+            .with(|open| open.requests.link.acknowledge(packet_ids));
     }
 
     fn take_incoming(&mut self) {
-        let mut messages = Vec::new();
-        for incoming in self.link.incoming.drain(..) {
-            match incoming {
-                Incoming::Published(id, code) | Incoming::Subscribed(id, code) => {
-                    if let Some(reply) = self.unanswered.remove(&id) {
-                        _ = reply.send(Ok(code));
-                    }
-                }
-                Incoming::Message(id, message) => messages.push((id, message)),
-                Incoming::Unsubscribed(_) => {}
-            }
-        }
-        if messages.is_empty() {
+        let messages = self.shared.with(|open| open.requests.take_incoming());
+        let Some(messages) = messages.filter(|it| !it.is_empty()) else {
             return;
-        }
+        };
         // A source that was just added must get the first messages of its subscription.
         let sources = self.sharing.sources.as_ref();
         if sources.is_some_and(|it| it.has_changed().unwrap_or_default()) {

@@ -22,7 +22,8 @@ use wire_mqtt::{
 
 use super::duty::{Duty, former_suffixes};
 use super::link::{Incoming, Link, OpenError, is_match, reason, size};
-use super::session::{Request, Session};
+use super::requests::Request;
+use super::session::Session;
 use super::{Mqtt, Pool};
 use crate::contract::{Failure, Inlet, Settings, Source};
 use crate::limits::MQTT_PENDING_BYTES_MAX;
@@ -271,7 +272,7 @@ impl Subscriber {
                     result = self.receive(&mut link, &mut pending, inlet), if reads => state = result,
                 }
             }
-            acknowledge(&mut link, batch.packet_ids);
+            link.acknowledge(batch.packet_ids);
         }
         link.close().await;
         Ok(())
@@ -348,7 +349,7 @@ impl Subscriber {
                 inlet.deliver(pending.messages).await?;
                 delivered_at = Instant::now();
             }
-            acknowledge(link, pending.packet_ids);
+            link.acknowledge(pending.packet_ids);
         }
         Ok(())
     }
@@ -370,8 +371,7 @@ impl Subscriber {
                 Duty::StandBy => {
                     // The session of an exact ID may have subscribed while this node had that duty.
                     if mqtt.has_exact_ids() && self.subscription.node.is_none() {
-                        let filter = self.subscription.topic.clone();
-                        session.unsubscribe(filter).await;
+                        session.unsubscribe(&self.subscription.topic).await;
                     }
                     inlet.ready();
                 }
@@ -391,9 +391,8 @@ impl Subscriber {
         inlet: &dyn Inlet,
     ) -> Result<Infallible, String> {
         let subscribe = async {
-            let answer = session
-                .request(Request::Subscribe(self.subscription.clone()))
-                .await;
+            let answer = session.write(Request::Subscribe(&self.subscription)).await;
+            session.flush();
             for filter in self.former_filters(pool, inlet) {
                 let is_used = session
                     .inbox
@@ -401,7 +400,7 @@ impl Subscriber {
                     .subscriptions()
                     .any(|it| it.topic == filter);
                 if !is_used {
-                    session.unsubscribe(filter).await;
+                    session.unsubscribe(&filter).await;
                 }
             }
             match session.answer(answer).await {
@@ -491,13 +490,6 @@ async fn changed(pool: &Pool, duty: impl Fn() -> Duty, current: Duty) {
 fn placement(pool: &Pool) -> Placement {
     let current = pool.identity.placement.as_ref();
     current.map_or_default(|it| it.borrow().clone())
-}
-
-fn acknowledge(link: &mut Link, packet_ids: Vec<PacketId>) {
-    for id in packet_ids {
-        // This fails only if the connection is lost.
-        _ = link.write(|client, now, out| client.acknowledge(id, ReasonCode::Success, now, out));
-    }
 }
 
 fn granted(code: ReasonCode) -> Result<(), String> {
