@@ -23,7 +23,7 @@ pub enum Strategy {
     Local,
     /// A random member.
     Random,
-    /// Each member in turn. With several publishers, a member on the publisher's shard may get a message early.
+    /// Each member in turn.
     #[default]
     RoundRobin,
     /// The same member for all publishes from a shard, until it leaves or disconnects.

@@ -40,25 +40,27 @@ pub(super) fn shared_entry(position: u64, shared: &Arc<SharedAppend>) -> Entry {
         }
     }
 
-    Entry {
-        position,
-        sequence: position,
-        key: shared.append.order_key,
-        created_ms: shared.append.created.0,
-        rule: Arc::clone(&shared.append.rule),
-        output: Bytes::from_owner(Output(Arc::clone(shared))),
-    }
+    let output = Bytes::from_owner(Output(Arc::clone(shared)));
+    with_output(position, &shared.append, output)
 }
 
 /// The entry that the store has written as `number`.
-pub(super) fn into_entry(number: Number, append: Append) -> Entry {
+pub(super) fn into_entry(number: Number, mut append: Append) -> Entry {
+    let output = core::mem::take(&mut append.output).into();
     Entry {
-        position: number.0,
         sequence: sequence(number),
+        ..with_output(number.0, &append, output)
+    }
+}
+
+fn with_output(position: u64, append: &Append, output: Bytes) -> Entry {
+    Entry {
+        position,
+        sequence: position,
         key: append.order_key,
         created_ms: append.created.0,
-        rule: append.rule,
-        output: append.output.into(),
+        rule: Arc::clone(&append.rule),
+        output,
     }
 }
 

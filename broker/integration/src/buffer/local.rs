@@ -192,13 +192,13 @@ impl Queue {
         .await
     }
 
-    /// Waits for entries from `from` on, on a single node.
+    /// Waits for entries from `from` on, on a single node. Also returns how many of the first ones may come from the store.
     pub(super) async fn await_local(
         &self,
         from: u64,
         max_entries: usize,
         max_bytes: usize,
-    ) -> Result<Vec<Entry>, String> {
+    ) -> Result<(Vec<Entry>, usize), String> {
         let mut appended = self.appended.subscribe();
         loop {
             let may_have_more = {
@@ -221,8 +221,12 @@ impl Queue {
                         state.read_below = entry.position + 1;
                     }
                 }
-                lock(&self.local.recent).tail.drop_below(state.read_below);
-                return Ok(entries);
+                let tail = &mut lock(&self.local.recent).tail;
+                let reported = self.backing.first_reported.get();
+                let new = reported.map_or(u64::MAX, |it| tail.start().max(*it));
+                let stored = entries.partition_point(|it| it.position < new);
+                tail.drop_below(state.read_below);
+                return Ok((entries, stored));
             }
             appended
                 .changed()

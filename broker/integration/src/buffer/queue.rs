@@ -140,22 +140,23 @@ impl Queue {
         }
     }
 
-    /// Takes the entries that cannot be decoded out of `entries` and out of the buffer.
-    fn set_aside_invalid(&self, entries: &mut Vec<Entry>) {
+    /// Takes those of the first `count` entries that cannot be decoded out of `entries` and out of the buffer.
+    fn set_aside_invalid(&self, entries: &mut Vec<Entry>, count: usize) {
         let Some((store, _)) = self.backing.store.get() else {
             return;
         };
         let action = &*self.name;
-        entries.retain(|entry| {
+        let invalid = entries.extract_if(..count.min(entries.len()), |entry| {
             let Err(error) = validate(action, &entry.output) else {
-                return true;
+                return false;
             };
             if let Some(position) = self.forget(entry.position) {
                 let key = BufferKey { action, position };
                 self.backing.quarantine.insert(store, key, &error);
             }
-            false
+            true
         });
+        invalid.for_each(drop);
     }
 
     /// Stops counting an entry that has been read, without deleting it. Returns its number in the store.
@@ -177,12 +178,13 @@ impl Buffer for Queue {
     ) -> Result<Vec<Entry>, String> {
         self.count().await?;
         loop {
-            let mut entries = if self.is_partitioned() {
-                self.await_merged(from, max_entries, max_bytes).await?
+            let (mut entries, stored) = if self.is_partitioned() {
+                let entries = self.await_merged(from, max_entries, max_bytes).await?;
+                (entries, usize::MAX)
             } else {
                 self.await_local(from, max_entries, max_bytes).await?
             };
-            self.set_aside_invalid(&mut entries);
+            self.set_aside_invalid(&mut entries, stored);
             if !entries.is_empty() {
                 return Ok(entries);
             }
@@ -197,7 +199,7 @@ impl Buffer for Queue {
         } else {
             self.fetch_local(&positions).await?
         };
-        self.set_aside_invalid(&mut entries);
+        self.set_aside_invalid(&mut entries, usize::MAX);
         positions.retain(|at| entries.binary_search_by_key(at, |it| it.position).is_err());
         if positions.iter().any(|it| self.is_unfinished(*it)) {
             return Err("an entry of the buffer is missing from the store".to_owned());
