@@ -198,9 +198,8 @@ def test_imports_wait_for_their_leaders(start: Callable[..., Broker], tmp_path: 
     replicated.lose(nodes[2])
     names = [f"c{number}" for number in range(24)]
     with ThreadPoolExecutor(len(names)) as pool:
-        answers = list(
-            pool.map(lambda name: ok(nodes[0], "PUT", f"/clients/{name}/session", session(name, "a")), names)
-        )
-    assert not any("failed_nodes" in answer for answer in answers)
+        results = set(pool.map(lambda name: store(nodes[0], name, "a"), names))
+    # An attempt that has timed out may have stored the session.
+    assert results <= {("created", 1, 0), ("updated", 0, 0)}
     for name in names:
         assert ok(nodes[1], "GET", f"/clients/{name}")["mqueue_len"] == 1

@@ -220,20 +220,22 @@ def test_in_a_cluster_commands_outlive_the_node_of_their_device(start, tmp_path,
             becomes(node, command, state)
 
 
-def test_commands_wait_for_the_leader_of_their_session(
-    start: Callable[..., Broker], tmp_path: Path, idle: Broker
+@pytest.mark.parametrize("loses_device", [False, True])
+def test_commands_wait_for_the_leaders_of_their_session_and_device(
+    start: Callable[..., Broker], tmp_path: Path, idle: Broker, loses_device: bool
 ) -> None:
     nodes = form(start, tmp_path, idle, {"cluster.session_wait": "25s"})
     sleep(nodes[0])
     home = leader(nodes, "d")
-    lose(next(node for node in nodes if node is not home))
+    asked, other = (node for node in nodes if node is not home)
+    lose(home if loses_device else other)
     # A third of their sessions belong to the lost node's partitions.
     payloads = [str(number) for number in range(24)]
     with ThreadPoolExecutor(len(payloads)) as pool:
-        commands = list(pool.map(lambda payload: send(home, payload), payloads))
+        commands = list(pool.map(lambda payload: send(asked, payload), payloads))
     for command in commands:
-        becomes(home, command, "queued")
-    assert ok(home, "GET", "/clients/d")["mqueue_len"] == len(payloads)
+        becomes(asked, command, "queued")
+    assert ok(asked, "GET", "/clients/d")["mqueue_len"] == len(payloads)
 
 
 def test_a_command_that_a_limit_refuses_names_the_cause(start: Callable[..., Broker]) -> None:

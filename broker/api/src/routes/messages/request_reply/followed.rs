@@ -129,9 +129,10 @@ pub(super) async fn send(
         expiry_s: Some(expiry),
         serial,
     };
+    let clientid = wait_for_leader(broker, || find_device(broker, namespace, &request)).await?;
     let now = time::now().0;
     let description = Description {
-        clientid: find_device(broker, namespace, &request).await?,
+        clientid,
         topic: request.topic,
         created_at: now,
         expire_at: now + u64::from(expiry) * 1000,
@@ -296,16 +297,27 @@ async fn find_device(
     }
 }
 
-/// Creates an offline session on the node that leads its partition, and waits for one if the partition is moving.
-async fn create_session(context: &Context, client: &str, session: &Value) -> Result<(), Problem> {
-    let mut wait = LeaderWait::new(&context.broker);
+/// Repeats an idempotent step while it fails with 503, as it does until a partition's next leader has loaded it.
+async fn wait_for_leader<T, F: Future<Output = Result<T, Problem>>>(
+    broker: &BrokerHandle,
+    step: impl Fn() -> F,
+) -> Result<T, Problem> {
+    let mut wait = LeaderWait::new(broker);
     loop {
-        match import_on_leader(context, client, session).await {
-            Ok(imported) => return check_imported(&imported),
-            Err(it) if it.status == StatusCode::SERVICE_UNAVAILABLE && wait.pause().await => {}
-            Err(problem) => return Err(problem),
+        let outcome = step().await;
+        let is_unavailable = outcome
+            .as_ref()
+            .is_err_and(|it| it.status == StatusCode::SERVICE_UNAVAILABLE);
+        if !is_unavailable || !wait.pause().await {
+            return outcome;
         }
     }
+}
+
+/// Creates an offline session on the node that leads its partition.
+async fn create_session(context: &Context, client: &str, session: &Value) -> Result<(), Problem> {
+    let import = || import_on_leader(context, client, session);
+    check_imported(&wait_for_leader(&context.broker, import).await?)
 }
 
 /// One attempt to import a session. It may be repeated after any failure.
