@@ -46,8 +46,8 @@ section! {
         /// The highest feature level that this node offers. Set it to the cluster's present level before an upgrade to keep a rollback
         /// possible. `auto`: the highest that this version supports.
         max_feature_level: Auto<u16> = "auto"; in "3..65535",
-        /// How long a connecting client waits for the leader of its partition. A persistent client is then refused with 0x88, and a clean
-        /// one is admitted.
+        /// How long a connecting client, a command to a sleeping device or a session import waits for the leader of its partition. A
+        /// persistent client is then refused with 0x88, and a clean one is admitted.
         session_wait: Interval = "5s"; in "3s..10m",
         /// How long the will of a persistent client waits when the cluster itself ends its connection: by a move, a failover or a stop.
         /// The will is dropped if the client returns in that time. `0s`: it is published at once.

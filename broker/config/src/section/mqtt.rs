@@ -52,10 +52,10 @@ section! {
         /// Maximum number of messages in one session's queue. Beyond that, `mqueue_overflow` applies.
         max_mqueue_len: Limit<u32> = "infinity"; in "1..infinity",
         /// Maximum bytes in one session's queue. Beyond that, `mqueue_overflow` applies. `auto`: only `store.max_waiting_bytes` limits
-        /// a stored queue. A session that is not stored holds up to 1GB, and QoS 0 messages in memory up to 16MB.
+        /// a persistent session on disk. A session in memory holds up to 1GB, and QoS 0 messages in memory up to 16MB.
         max_mqueue_bytes: Auto<Limit<ByteCount>> = "auto"; in "1KB..infinity",
-        /// What happens to a message for a session whose queue is full. `auto`: `drop_oldest`, except that a session that is not
-        /// stored pauses its publishers at 16MB and is then disconnected as a slow consumer, unless `max_mqueue_bytes` is set.
+        /// What happens to a message for a session whose queue is full. `auto`: `drop_oldest`, except that a session in
+        /// memory pauses its publishers at 16MB and is then disconnected as a slow consumer, unless `max_mqueue_bytes` is set.
         mqueue_overflow: Auto<QueueOverflow> = "auto",
         /// How long a slow consumer may pause its publishers at a time before it is disconnected with 0x97, Quota exceeded.
         slow_consumer_timeout: Interval = "5s"; in "100ms..1h",

@@ -9,14 +9,14 @@ section! {
         /// Enable persistence of sessions, their queues, and retained and delayed messages. If `false`, they are lost when the process
         /// ends, and data already on disk is left untouched.
         enabled: bool = "true",
-        /// Durability guarantee. `strict`: acknowledge only after fsync, or once all subscribers have acknowledged the message. `relaxed`:
-        /// acknowledge at once and fsync within about `sync_interval`; a crash can lose what is not yet synced.
+        /// Durability guarantee. `strict`: acknowledge only after fsync, or once all subscribers and bridge targets have acknowledged
+        /// the message. `relaxed`: acknowledge at once and fsync within about `sync_interval`; a crash can lose what is not yet synced.
         /// `memory`: sessions are not persisted.
         durability: Durability = "strict",
         /// Maximum delay before fsync for writes that no acknowledgement waits for.
         sync_interval: Interval = "1s"; in "1ms..1m",
-        /// How long a shard may collect writes for one commit: while it has no CPU time to spare, or while subscribers are about to
-        /// acknowledge their messages. 0 commits in every iteration of the event loop.
+        /// How long a shard may collect writes for one commit: while it has no CPU time to spare, or while subscribers or bridge
+        /// targets are about to acknowledge their messages. 0 commits in every iteration of the event loop.
         commit_interval: Interval = "8ms"; in "0s..100ms",
         /// How long a publish waits while the disk is full or too slow, before it is refused with 0x97, Quota exceeded.
         wait_max: Interval = "10s"; in "0s..1h",

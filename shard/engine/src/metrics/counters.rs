@@ -289,9 +289,9 @@ counters! {
     session_terminated = "session.terminated",
     /// Clients redirected to another node.
     client_sent_away = "client.sent_away",
-    /// Stored sessions loaded because this node became the leader of their partition.
+    /// Persistent sessions loaded because this node became the leader of their partition.
     session_moved_in = "session.moved_in",
-    /// Stored sessions unloaded because this node stopped leading their partition.
+    /// Persistent sessions unloaded because this node stopped leading their partition.
     session_moved_out = "session.moved_out",
     /// Publishes that were routed without waiting for another shard.
     route_hits = "route.cache_hit",
