@@ -61,7 +61,7 @@ pub(crate) struct Publisher {
 }
 
 pub(crate) struct Message {
-    key: u64,
+    pub(super) key: u64,
     /// An MQTT 5.0 PUBLISH of QoS 0 without an expiry interval.
     pub(super) packet: Vec<u8>,
     pub(super) qos: Qos,

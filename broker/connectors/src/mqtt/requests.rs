@@ -1,5 +1,6 @@
 //! Writes the requests of actions and sources to a shared connection, and matches the broker's answers to them.
 
+use core::task::{Context, Poll};
 use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::oneshot;
@@ -35,6 +36,8 @@ pub(super) struct Requests {
     is_persistent: bool,
     unanswered: BTreeMap<PacketId, oneshot::Sender<ReasonCode>>,
     subscribed: BTreeSet<String>,
+    /// What has arrived for the sources. The caller takes it after every turn.
+    messages: Vec<(Option<PacketId>, SourceMessage)>,
 }
 
 impl Requests {
@@ -44,10 +47,11 @@ impl Requests {
             is_persistent,
             unanswered: BTreeMap::new(),
             subscribed: BTreeSet::new(),
+            messages: Vec::new(),
         }
     }
 
-    /// Writes a request without sending it. `None` if the transport or the broker's window has no room.
+    /// Writes a request without sending it. `None` if the transport or the broker's window has no room, or the connection is ending.
     pub(super) fn write(&mut self, request: Request<'_>) -> Option<Answer> {
         if !self.link.has_room() {
             return None;
@@ -73,7 +77,7 @@ impl Requests {
                 Some(Answer::Awaited(answer))
             }
             Ok(None) => Some(Answer::Known(Ok(ReasonCode::Success))),
-            Err(VerbError::WindowFull) => None,
+            Err(VerbError::WindowFull | VerbError::NotConnected) => None,
             Err(error) => Some(rejected(error.to_string())),
         }
     }
@@ -107,9 +111,9 @@ impl Requests {
         }
     }
 
-    /// Passes on the answers that have arrived, and returns the messages.
-    pub(super) fn take_incoming(&mut self) -> Vec<(Option<PacketId>, SourceMessage)> {
-        let mut messages = Vec::new();
+    /// Polls a turn of the link. Answers are passed on at once, because the next request may reuse their packet IDs.
+    pub(super) fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<Result<(), String>> {
+        let polled = self.link.poll_turn(context);
         for incoming in self.link.incoming.drain(..) {
             match incoming {
                 Incoming::Published(id, code) | Incoming::Subscribed(id, code) => {
@@ -117,10 +121,97 @@ impl Requests {
                         _ = reply.send(code);
                     }
                 }
-                Incoming::Message(id, message) => messages.push((id, message)),
+                Incoming::Message(id, message) => self.messages.push((id, message)),
                 Incoming::Unsubscribed(_) => {}
             }
         }
-        messages
+        polled
+    }
+
+    /// The messages that have arrived, oldest first.
+    pub(super) fn take_messages(&mut self) -> Vec<(Option<PacketId>, SourceMessage)> {
+        core::mem::take(&mut self.messages)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::future::poll_fn;
+    use core::time::Duration;
+
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::{TcpListener, TcpStream};
+    use wire_mqtt::Connect;
+
+    use super::*;
+    use crate::mqtt::transport::Transport;
+    use crate::setting::Tls;
+
+    const CONNACK: &[u8] = &[0x20, 3, 0, 0, 0];
+    const PUBACK_1: &[u8] = &[0x40, 2, 0, 1];
+    const DISCONNECT: &[u8] = &[0xE0, 1, 0x8B];
+
+    /// A connection whose window holds all packet IDs, and the broker's end of it.
+    async fn connect() -> (Requests, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let server = listener.local_addr().unwrap().to_string();
+        let transport = Transport::new(&server, &Tls::default(), &[], Duration::ZERO).unwrap();
+        let connect = Connect::new(Version::V5, "bridge");
+        let accept = async {
+            let (mut broker, _) = listener.accept().await.unwrap();
+            broker.write_all(CONNACK).await.unwrap();
+            broker
+        };
+        let (link, broker) = tokio::join!(Link::open(&transport, &connect, u16::MAX), accept);
+        let link = link.map_err(String::from).unwrap();
+        (Requests::new(link, false), broker)
+    }
+
+    fn publish(requests: &mut Requests) -> Option<Answer> {
+        requests.write(Request::Publish(&Message {
+            key: 0,
+            packet: vec![0x30, 4, 0, 1, b't', 0],
+            qos: Qos::AtLeastOnce,
+            expiry_interval_s: None,
+        }))
+    }
+
+    async fn turn(requests: &mut Requests) -> Result<(), String> {
+        let turn = poll_fn(|context| requests.poll_turn(context));
+        let turn = tokio::time::timeout(Duration::from_mins(1), turn).await;
+        turn.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_message_is_not_rejected_because_the_broker_has_disconnected() {
+        let (mut requests, mut broker) = connect().await;
+        broker.write_all(DISCONNECT).await.unwrap();
+        let reason = loop {
+            if let Err(reason) = turn(&mut requests).await {
+                break reason;
+            }
+        };
+        assert!(reason.starts_with("the broker disconnected"), "{reason}");
+        assert!(publish(&mut requests).is_none());
+    }
+
+    #[tokio::test]
+    async fn a_reused_packet_id_does_not_get_the_answer_to_its_previous_message() {
+        let (mut requests, mut broker) = connect().await;
+        let Some(Answer::Awaited(mut first)) = publish(&mut requests) else {
+            unreachable!("the window is empty");
+        };
+        for _ in 1..u16::MAX {
+            assert!(publish(&mut requests).is_some());
+        }
+        broker.write_all(PUBACK_1).await.unwrap();
+        let mut next = loop {
+            turn(&mut requests).await.unwrap();
+            if let Some(Answer::Awaited(next)) = publish(&mut requests) {
+                break next;
+            }
+        };
+        assert_eq!(first.try_recv(), Ok(ReasonCode::Success));
+        assert_eq!(next.try_recv(), Err(oneshot::error::TryRecvError::Empty));
     }
 }

@@ -60,7 +60,7 @@ impl Shared {
     fn poll_turn(&self, context: &mut Context<'_>) -> Poll<Result<(), String>> {
         let polled = self.with(|open| {
             open.task.clone_from(context.waker());
-            open.requests.link.poll_turn(context)
+            open.requests.poll_turn(context)
         });
         polled.expect("only the task ends the connection")
     }
@@ -167,7 +167,7 @@ impl Driver {
                 Some(()) = changed(self.sharing.sources.as_mut()) => self.update_sources(),
                 _ = confirmations.changed() => {}
             }
-            self.take_incoming();
+            self.take_messages();
             turn?;
             self.shared.room.notify_waiters();
         }
@@ -210,8 +210,8 @@ impl Driver {
             .with(|open| open.requests.link.acknowledge(packet_ids));
     }
 
-    fn take_incoming(&mut self) {
-        let messages = self.shared.with(|open| open.requests.take_incoming());
+    fn take_messages(&mut self) {
+        let messages = self.shared.with(|open| open.requests.take_messages());
         let Some(messages) = messages.filter(|it| !it.is_empty()) else {
             return;
         };
