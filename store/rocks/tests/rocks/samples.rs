@@ -2,7 +2,7 @@
 //!
 //! When raising the format, write its sample with `SKEIN_WRITE_SAMPLE=1 cargo test -p store-rocks samples`. Keep the
 //! earlier samples unchanged. Beside them are samples of an import source, of the files that record damage, and of the
-//! marker of an unconfirmed copy.
+//! markers of a repair and of an unconfirmed copy.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -14,8 +14,8 @@ use store_model::{
     StreamRecord, StreamUpdate, StreamWrite, UnixMillis,
 };
 use store_rocks::{
-    Database, Existing, ImportSource, KvTable, Settings, check, damage_reports, import,
-    is_unconfirmed, set_unconfirmed,
+    DamagedStore, Database, Existing, ImportSource, KvTable, Settings, check, damage_reports,
+    import, is_unconfirmed, set_unconfirmed,
 };
 use tempfile::TempDir;
 use wire_message::Seed;
@@ -253,6 +253,51 @@ fn only_a_lost_data_marker_with_content_makes_the_copy_incomplete() {
         let source = ImportSource::open(&set_aside(data_dir.path(), content));
         assert_eq!(source.expect("it is intact").is_incomplete(), is_incomplete);
     }
+}
+
+/// A data directory with the sample store of `format`, and the sample `markers` beside its records.
+fn with_markers(format: u32, markers: &str) -> TempDir {
+    let data_dir = crate::file_locks::tempdir().expect("the disk is writable");
+    let store = data_dir.path().join("store");
+    copy(&sample(format), &store.join("records"));
+    copy(&named("markers").join(markers), &store);
+    data_dir
+}
+
+#[test]
+fn a_salvaged_marker_becomes_lost_data_only_in_a_store_with_partitions() {
+    let incomplete = fs::read(named("lost-data")).expect("it exists");
+    for (format, markers, expected) in [
+        (2, "salvaged", None),
+        (2, "rebuilt", None),
+        (3, "salvaged", Some(Vec::new())),
+        (3, "rebuilt", Some(incomplete)),
+    ] {
+        let data_dir = with_markers(format, markers);
+        let store = data_dir.path().join("store");
+        assert_eq!(open(&store).0.has_lost_data(), expected.is_some());
+        let found = fs::read(store.join("lost-data")).ok();
+        assert_eq!(found, expected, "format {format}, {markers}");
+        assert!(!store.join("salvaged").exists());
+    }
+}
+
+#[test]
+fn a_kept_marker_has_a_damaged_store_rebuilt_and_is_valid_for_one_start() {
+    let data_dir = with_markers(3, "kept");
+    let store = data_dir.path().join("store");
+    let is_damaged = || {
+        let found = DamagedStore::find(data_dir.path());
+        found.expect("it is not in use").is_some()
+    };
+    assert!(!is_damaged(), "the cluster is not asked again");
+    let (database, _) = open(&store);
+    assert!(database.has_partitions() && database.has_lost_data());
+    drop(database);
+    assert!(!is_damaged());
+    let request = named("markers/kept/damaged");
+    fs::copy(request, store.join("damaged")).expect("the disk is writable");
+    assert!(is_damaged());
 }
 
 #[test]
