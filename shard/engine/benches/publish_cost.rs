@@ -13,13 +13,13 @@
 //! | `--connects N` | 0 | connects and disconnects instead of messages; prints the CONNACK count |
 //! | `--version 4\|5` | 5 | MQTT 3.1.1 or 5.0 |
 //! | `--shards 1\|2` | 1 | 2: publishers on one shard, subscribers on the other |
-//! | `--spread N` | | N shards, with clients on all of them; also prints ring entries and wakes |
+//! | `--spread N` | | N shards, with clients on all of them |
 //! | `--is_cluster 1` | | publishers on one node, subscribers on another, with a link between them |
 //! | `--compressed 1` | | the same, and what goes over the link is compressed |
 //! | `--qos 0\|1\|2` | 0 | of publishes and subscriptions, with all acknowledgements |
 //! | `--publishers N` | 1 | several: each with its topic, below one wildcard filter (fan-in) |
 //! | `--subscribers N` | 1 | of one filter (fan-out) |
-//! | `--topics KIND` | | `pairs`: a subscriber for each publisher; `new`: the same, never twice the same topic; `scattered`: new topics for one subscriber after the other |
+//! | `--topics KIND` | | `pairs`: a subscriber for each publisher; `new`: the same, never twice the same topic |
 //! | `--kind KIND` | | of messages: `general` (without the fast path), `expiry`, `alias`, `property`, `retained`, `shared` |
 //! | `--batch N` | 1 | packets per read |
 //! | `--stored 0\|1` | 0 | 1: sessions outlive connections, in a store that takes no time |
@@ -96,7 +96,6 @@ fn main() {
         return;
     }
     bench.run(settings.warm_up());
-    let (before, (entries, wakes)) = (bench.delivered(), bench.crossings());
     match overhead {
         0 => bench.run(messages),
         _ => (0..messages).for_each(|_| {
@@ -105,12 +104,6 @@ fn main() {
         }),
     }
     println!("{} messages", bench.delivered());
-    if settings.is_spread {
-        let (all_entries, all_wakes) = bench.crossings();
-        println!("delivered {}", bench.delivered() - before);
-        println!("entries {}", all_entries - entries);
-        println!("wakes {}", all_wakes - wakes);
-    }
 }
 
 /// Injects overhead per message, to test the gate.

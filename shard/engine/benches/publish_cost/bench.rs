@@ -18,7 +18,7 @@ use shard_engine::{
 use shard_topics::RouteVersions;
 use store_memory::MemoryStore;
 use store_model::{Event, Number, UnixMillis, WallClock};
-use wire_message::{ClientId, Instant, Qos, Seed, ShardId, ShardSet};
+use wire_message::{ClientId, Instant, Qos, Seed, ShardId};
 use wire_mqtt::{
     Connect, FilterRequest, FilterRequests, Frame, Packet, PacketId, Subscribe,
     SubscribeProperties, Version, frame,
@@ -118,10 +118,6 @@ pub(crate) struct Bench {
     connacks: u64,
     /// Messages published, for new topics.
     sequence: usize,
-    /// Entries and replies that went through rings.
-    entries: u64,
-    /// Wake-ups, assuming that every receiving shard sleeps.
-    wakes: u64,
 }
 
 impl Bench {
@@ -182,8 +178,6 @@ impl Bench {
             delivered: 0,
             connacks: 0,
             sequence: 0,
-            entries: 0,
-            wakes: 0,
         };
         bench.connect_engines();
         bench.add_clients();
@@ -274,12 +268,6 @@ impl Bench {
     #[allow(dead_code, reason = "not used by every benchmark")]
     pub(crate) const fn delivered(&self) -> u64 {
         self.delivered
-    }
-
-    /// Ring entries and wakes so far.
-    #[allow(dead_code, reason = "only one program counts them")]
-    pub(crate) const fn crossings(&self) -> (u64, u64) {
-        (self.entries, self.wakes)
     }
 
     /// The first engine and the current time.
@@ -411,13 +399,6 @@ impl Bench {
             return;
         }
         let mut out = core::mem::take(&mut self.outs[shard]);
-        let mut woken = ShardSet::EMPTY;
-        for action in &out.actions {
-            if let Output::Push { to, .. } | Output::Answer { to, .. } = action {
-                self.entries += 1;
-                self.wakes += u64::from(woken.insert(*to));
-            }
-        }
         for action in out.actions.drain(..) {
             self.perform_one(shard, action, &out.bytes);
         }

@@ -27,8 +27,6 @@ pub(crate) enum Topics {
     Pairs,
     /// A new one for each message, to the publisher's subscriber.
     New,
-    /// A new one for each message, to one subscriber after the other.
-    Scattered,
 }
 
 impl Topics {
@@ -36,13 +34,8 @@ impl Topics {
         match name {
             "pairs" => Some(Self::Pairs),
             "new" => Some(Self::New),
-            "scattered" => Some(Self::Scattered),
             _ => None,
         }
-    }
-
-    const fn are_new(self) -> bool {
-        matches!(self, Self::New | Self::Scattered)
     }
 }
 
@@ -77,7 +70,7 @@ impl Kind {
 impl BenchSettings {
     /// Messages after which caches are in their steady state.
     pub(crate) fn warm_up(&self) -> usize {
-        let filled = if self.topics.are_new() {
+        let filled = if matches!(self.topics, Topics::New) {
             self.shards * 2 * ROUTES_CACHED
         } else {
             0
@@ -92,7 +85,7 @@ const ROUTES_CACHED: usize = 1_024;
 impl Bench {
     /// The size of each route cache, if not the default.
     pub(super) const fn routes_cached(settings: &BenchSettings) -> Option<usize> {
-        if settings.topics.are_new() {
+        if settings.topics == Topics::New {
             Some(ROUTES_CACHED)
         } else {
             None
@@ -103,7 +96,7 @@ impl Bench {
         let settings = self.settings;
         let subscribers = match settings.topics {
             Topics::Same => settings.subscribers,
-            Topics::Pairs | Topics::New | Topics::Scattered => settings.publishers,
+            Topics::Pairs | Topics::New => settings.publishers,
         };
         for number in 0..subscribers {
             let name = format!("s{number}-");
@@ -116,7 +109,7 @@ impl Bench {
             let filter = match settings.topics {
                 Topics::Same if settings.publishers > 1 => "site/plant7/+/t1".into(),
                 Topics::Same | Topics::Pairs => self.topic_of(number),
-                Topics::New | Topics::Scattered => format!("site/plant7/line{number:04}/+"),
+                Topics::New => format!("site/plant7/line{number:04}/+"),
             };
             self.subscribe(client, &format!("{share}{filter}"));
         }
@@ -144,7 +137,7 @@ impl Bench {
             }
             Topics::Same => "site/plant7/line3/t1".into(),
             Topics::Pairs => format!("site/plant7/line{publisher:04}/t1"),
-            Topics::New | Topics::Scattered => format!("site/plant7/line{publisher:04}/00000000"),
+            Topics::New => format!("site/plant7/line{publisher:04}/00000000"),
         }
     }
 
@@ -190,17 +183,11 @@ impl Bench {
         for _ in 0..settings.batch {
             let start = unsent.len();
             unsent.extend_from_slice(packet);
-            if settings.topics.are_new() {
+            if settings.topics == Topics::New {
                 self.sequence += 1;
-                let is_scattered = settings.topics == Topics::Scattered;
-                let pair = if is_scattered {
-                    self.sequence % settings.publishers
-                } else {
-                    publisher
-                };
                 write!(
                     &mut unsent[start + PAIR_AT..],
-                    "{pair:04}/{:08}",
+                    "{publisher:04}/{:08}",
                     self.sequence
                 )
                 .expect("it fits");
