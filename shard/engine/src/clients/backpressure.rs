@@ -108,7 +108,7 @@ impl Backpressure {
         let seed = self.seed;
         let filters = self
             .filters
-            .get_or_insert_with(|| Box::new(Index::new(seed)));
+            .get_or_insert_with(|| Box::new(Index::uncached(seed)));
         let blocker = SessionIndex(notice.block as u32);
         for filter in notice.filters.iter() {
             let target = FilterTarget::Plain(filter.as_ref());

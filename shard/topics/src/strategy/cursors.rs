@@ -16,7 +16,8 @@ pub struct Cursors {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Cursor {
-    next: u32,
+    /// The member whose turn it is, below the member count at the last pick.
+    position: usize,
     /// The member count at the last pick, and its cached [`stride`].
     stride: (usize, usize),
     sticky: Option<ShardId>,
@@ -69,9 +70,11 @@ impl Cursors {
         }
         if cursor.stride.0 != total {
             cursor.stride = (total, stride(total));
+            cursor.position %= total;
         }
-        let position = cursor.next as usize % total * cursor.stride.1 % total;
-        cursor.next = cursor.next.wrapping_add(1);
+        let position = cursor.position;
+        let next = position + cursor.stride.1;
+        cursor.position = next.checked_sub(total).unwrap_or(next);
         let next = at(&group.shards, weight, position)?;
         cursor.sticky = Some(next.shard);
         Some(next.shard)
