@@ -15,6 +15,7 @@ mod journal;
 mod loading;
 mod message_range;
 mod offers;
+mod operation_size;
 mod pacer;
 mod promises;
 mod quota;

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use store_model::{Batch, EntryPlace, Number, Operation, Queued, Sequence, SharedAppend};
 use wire_message::{Instant, Qos};
 
-use crate::limits::{AWAITED_ENTRIES_MAX, QUICK_BATCHES_MAX, QUICK_BATCHES_MIN, WASTED_WAITS_MAX};
+use crate::limits::{
+    ACK_WAIT_SLACK, AWAITED_ENTRIES_MAX, QUICK_BATCHES_MAX, QUICK_BATCHES_MIN, WASTED_WAITS_MAX,
+};
 
 /// The batches that wait for acknowledgements, and whether waiting has been quicker than a sync.
 #[derive(Debug)]
@@ -93,7 +95,7 @@ impl AckWait {
     /// When the first batch must be submitted. It is due at once if it is acknowledged.
     pub(super) fn due(&self) -> Option<Instant> {
         let first = self.waiting.front()?;
-        let wait = self.sync_time.min(self.limit);
+        let wait = (self.sync_time + ACK_WAIT_SLACK).min(self.limit);
         Some(if first.is_empty() {
             first.since
         } else {

@@ -6,18 +6,16 @@ mod tests;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use shard_replication::PARTITIONS_MAX;
-use store_model::limits::{
-    BATCH_OPERATIONS_MAX, PENDING_READS_MAX, REQUESTS_MAX, UNPOOLED_BYTES_MAX,
-};
+use store_model::limits::{BATCH_OPERATIONS_MAX, PENDING_READS_MAX, REQUESTS_MAX};
 use store_model::{
-    Batch, DiskPressure, Enqueue, EntryPlace, Number, Numbers, Operation, Sequence, SharedAppend,
-    StoreState, StreamWrite, WallClock,
+    Batch, DiskPressure, EntryPlace, Number, Numbers, Operation, Sequence, SharedAppend,
+    StoreState, WallClock,
 };
 use wire_message::{Instant, ShardId};
 
 use super::ack_wait::AckWait;
 use super::coalesce::{drop_confirmed_entries, drop_removed_entries};
+use super::operation_size::{OPERATION_BYTES, size_bytes};
 use super::pacer::Pacer;
 use super::promises::{PromiseId, Promises};
 use crate::interface::{Output, Outputs};
@@ -30,9 +28,6 @@ const SUBMITTED_MAX: u64 = (REQUESTS_MAX - PENDING_READS_MAX) as u64;
 /// The sequence numbers skipped at startup, because an earlier incarnation may have allocated them
 /// without storing anything.
 const RESTART_GAP: u64 = 1 << 36;
-
-/// The estimated size of an operation without a message.
-const OPERATION_BYTES: u64 = 64;
 
 /// What [`Journal::end_turn`] has done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -390,7 +385,9 @@ impl Journal {
         while self.submitted - self.durable < SUBMITTED_MAX
             && let Some(batch) = self.take_batch(&mut submitted)
         {
-            self.submit(batch, now, &mut submitted, out);
+            if self.offered == 0 || batch.urgent || !self.bypass(&batch, &mut submitted) {
+                self.submit(batch, now, &mut submitted, out);
+            }
         }
         submitted
     }
@@ -401,11 +398,7 @@ impl Journal {
             && let Some(batch) = self.take_batch(submitted)
         {
             self.ack_wait.note_outcome(batch.operations.is_empty());
-            let is_first = submitted.durable.map_or(self.durable, |it| it.0) == self.submitted;
-            if is_first && batch.operations.is_empty() {
-                (self.submitted, submitted.durable) = (batch.sequence.0, Some(batch.sequence));
-                self.bypassed += 1;
-            } else {
+            if !self.bypass(&batch, submitted) {
                 self.submit(batch, now, submitted, out);
             }
         }
@@ -429,6 +422,17 @@ impl Journal {
             self.ack_wait.give_up();
         }
         new == 0
+    }
+
+    /// Makes a batch durable without the store, if it is empty and all earlier ones are durable. Not for a replicated journal.
+    fn bypass(&mut self, batch: &Batch, submitted: &mut Submitted) -> bool {
+        let is_first = submitted.durable.map_or(self.durable, |it| it.0) == self.submitted;
+        let can_bypass = is_first && batch.operations.is_empty();
+        if can_bypass {
+            (self.submitted, submitted.durable) = (batch.sequence.0, Some(batch.sequence));
+            self.bypassed += 1;
+        }
+        can_bypass
     }
 
     /// Takes the first batch, without the messages that need no write any more.
@@ -584,60 +588,5 @@ impl Journal {
                 "an open batch is unsubmitted"
             );
         }
-    }
-}
-
-fn size_bytes(operation: &Operation) -> u64 {
-    let message = match operation {
-        Operation::Delay { message, .. }
-        | Operation::PutReplica { message, .. }
-        | Operation::PutRetained(message) => message,
-        Operation::Enqueue(enqueue) => {
-            let entries = OPERATION_BYTES * enqueue.entries.len() as u64;
-            return entries + enqueue.message.cost_bytes() as u64 + partition_bytes(enqueue);
-        }
-        Operation::Append(entry) => return OPERATION_BYTES + entry.append.output.len() as u64,
-        Operation::AppendAt(_, append) => return OPERATION_BYTES + append.output.len() as u64,
-        Operation::Release(release) => return OPERATION_BYTES * release.positions.len() as u64,
-        Operation::PutWill(will) => &will.message,
-        Operation::Stream(_, StreamWrite::Index(update)) => {
-            return OPERATION_BYTES + size_of_val(update.postings.as_slice()) as u64;
-        }
-        Operation::Stream(_, StreamWrite::Put(record)) => &record.message,
-        Operation::Stream(_, StreamWrite::Update(update)) => {
-            return OPERATION_BYTES * (1 + update.removed.len() + update.latest.len()) as u64;
-        }
-        Operation::DropDelayed { .. }
-        | Operation::DropFlight { .. }
-        | Operation::DropReceipt { .. }
-        | Operation::DropRetained(_)
-        | Operation::DropSession { .. }
-        | Operation::DropSubscription { .. }
-        | Operation::DropWill { .. }
-        | Operation::PutFlight { .. }
-        | Operation::PutReceipt { .. }
-        | Operation::PutSequence(_)
-        | Operation::PutSession(_)
-        | Operation::PutSubscription(_)
-        | Operation::ApplyLog { .. }
-        | Operation::BeginSnapshot { .. }
-        | Operation::ClearPartition { .. }
-        | Operation::FinishSnapshot { .. }
-        | Operation::TrimLog { .. }
-        | Operation::WriteLog(_)
-        | Operation::WriteSnapshot(..)
-        | Operation::Remove(_) => return OPERATION_BYTES,
-    };
-    OPERATION_BYTES + message.cost_bytes() as u64
-}
-
-/// At most what the further partitions of a message add to it: each gets a copy of a small one, or a link to a pooled one.
-fn partition_bytes(enqueue: &Enqueue) -> u64 {
-    match &enqueue.entries[..] {
-        [first, others @ ..] if !others.is_empty() && first.session.partition().is_some() => {
-            let partitions = others.len().min(PARTITIONS_MAX.into());
-            (partitions * enqueue.message.cost_bytes().min(UNPOOLED_BYTES_MAX)) as u64
-        }
-        _ => 0,
     }
 }

@@ -5,7 +5,7 @@ use core::time::Duration;
 use store_model::{Batch, Operation};
 use wire_message::Instant;
 
-use crate::limits::{BEHIND_COMMIT_MAX, OPEN_BATCH_OPERATIONS_MAX};
+use crate::limits::{BEHIND_COMMIT_MAX, OFFER_PAUSE, OPEN_BATCH_OPERATIONS_MAX};
 use crate::settings::CommitSettings;
 
 /// Keeps a batch open while the shard has other work, for at most the commit interval.
@@ -23,6 +23,8 @@ struct OpenBatch {
     /// The number of its operations, if it lingers.
     lingering: Option<usize>,
     due: Instant,
+    /// The end of its time to linger.
+    latest: Instant,
     /// Whether it stays open on an idle shard until the earlier batches are committed.
     is_behind_commit: bool,
 }
@@ -80,17 +82,28 @@ impl Pacer {
     /// Whether the batch stays open after this turn.
     pub(super) fn keeps_open(&mut self, batch: &Batch, now: Instant) -> bool {
         let operations = &batch.operations;
-        let mut open = self.open.unwrap_or(OpenBatch {
-            lingering: Some(0),
-            due: now + self.settings.linger,
-            is_behind_commit: false,
+        let mut open = self.open.unwrap_or_else(|| {
+            let latest = now + self.settings.linger;
+            OpenBatch {
+                lingering: Some(0),
+                due: latest,
+                latest,
+                is_behind_commit: false,
+            }
         });
+        let seen = open.lingering;
         open.lingering = open
             .lingering
             .filter(|&seen| !batch.urgent && operations.iter().skip(seen).all(can_linger))
             .map(|_| operations.len());
         if open.lingering.is_none() || self.settings.interval.is_zero() {
             open.due = open.due.min(now + self.settings.interval);
+        } else if matches!(operations.last(), Some(Operation::Append(_)))
+            && open.lingering > seen
+            && open.latest <= now + self.settings.interval
+        {
+            // An entry that is added just before the end would be written, although its action is about to confirm it.
+            open.due = open.latest.min(now + OFFER_PAUSE);
         }
         self.open =
             (now < open.due && operations.len() < OPEN_BATCH_OPERATIONS_MAX).then_some(open);

@@ -3,14 +3,16 @@
 use core::time::Duration;
 use std::sync::Arc;
 
-use store_model::{Append, EntryPlace, Home, Origin, Queued, Receipt, SharedAppend, UnixMillis};
+use store_model::{
+    Append, Enqueue, EntryPlace, Home, Origin, Queued, Receipt, SharedAppend, UnixMillis,
+};
 use wire_message::{Expiry, MessageRef, Provenance, PublisherId, Qos, TopicRef};
 use wire_mqtt::PacketId;
 
 use super::*;
 use crate::limits::{
-    BEHIND_COMMIT_MAX, OPEN_BATCH_OPERATIONS_MAX, QUICK_BATCHES_MAX, QUICK_BATCHES_MIN,
-    WASTED_WAITS_MAX,
+    ACK_WAIT_SLACK, BEHIND_COMMIT_MAX, OPEN_BATCH_OPERATIONS_MAX, QUICK_BATCHES_MAX,
+    QUICK_BATCHES_MIN, WASTED_WAITS_MAX,
 };
 use crate::settings::CommitSettings;
 
@@ -456,13 +458,14 @@ fn nothing_waits_for_slow_or_offline_consumers() {
 }
 
 #[test]
-fn a_wait_lasts_no_longer_than_a_sync_and_is_not_repeated() {
+fn a_wait_lasts_about_as_long_as_a_sync_and_is_not_repeated() {
     let mut idle = Idle::new(true);
     let number = idle.send(2);
     assert_eq!(idle.turn(), (0, None));
     assert!(idle.journal.acknowledge(place(1, number), idle.now));
     let due = idle.journal.next_timeout().unwrap();
-    assert!(idle.now + SYNC / 2 < due && due <= idle.now + SYNC);
+    let latest = idle.now + SYNC + ACK_WAIT_SLACK;
+    assert!(latest.since(due) < SYNC / 8 && due <= latest);
     idle.now = due;
     assert_eq!(idle.turn(), (1, None));
     let batch = idle.written.last().unwrap();
@@ -620,9 +623,32 @@ fn an_entry_that_its_action_does_not_confirm_in_time_is_synced() {
 
 #[test]
 fn an_offered_entry_that_nothing_waits_for_lingers_and_wakes_no_shard() {
-    let mut journal = journal();
-    let entry = offer(&mut journal);
-    assert!(submitted(&mut journal).is_empty());
+    let mut idle = Idle::new(false);
+    let entry = offer(&mut idle.journal);
+    assert_eq!(idle.turn(), (0, None));
     assert_eq!(entry.confirm(false).awaited_by, None);
-    assert!(submitted_at(&mut journal, 100)[0].operations.is_empty());
+    idle.now = idle.journal.next_timeout().unwrap();
+    assert_eq!(idle.turn(), (0, Some(idle.journal.written().0)));
+}
+
+#[test]
+fn a_lingering_batch_ends_in_a_pause_between_offers_and_never_late() {
+    // An action confirms each entry in the next tick.
+    let tick = Duration::from_micros(100);
+    for (ticks_per_offer, is_written) in [(20, false), (33, false), (50, false), (5, true)] {
+        let mut idle = Idle::new(false);
+        let latest = idle.now + CommitSettings::PACED.linger;
+        let (mut entry, mut outcome) = (None::<Arc<SharedAppend>>, (0, None));
+        for count in 0.. {
+            _ = entry.take().map(|it| it.confirm(false));
+            entry = (count % ticks_per_offer == 0).then(|| offer(&mut idle.journal));
+            outcome = idle.turn();
+            if outcome != (0, None) {
+                break;
+            }
+            assert!(idle.now < latest);
+            idle.now = idle.now + tick;
+        }
+        assert_eq!(outcome.0, usize::from(is_written), "{ticks_per_offer}");
+    }
 }
