@@ -116,7 +116,7 @@ impl Host for BridgeHost {
             Outcome::Failed => RuleCount::ActionFailed,
         };
         if let Some(shared) = self.shared.upgrade()
-            && let Some(rule) = shared.catalog().rules.get(rule)
+            && let Some(rule) = shared.catalog.borrow().rules.get(rule)
         {
             rule.state.counters.add(usize::MAX, count);
         }

@@ -268,12 +268,15 @@ impl Driver<'_> {
     }
 
     async fn pass_on_rejected(&mut self) {
+        if self.rejected.rejections.is_empty() {
+            return;
+        }
         let Rejected {
             rejections,
             retried,
             ..
         } = take(&mut self.rejected);
-        self.producer.reject(rejections, retried).await;
+        Box::pin(self.producer.reject(rejections, retried)).await;
     }
 
     /// Changes the schedule, and wakes the other sender if that may have got work.
