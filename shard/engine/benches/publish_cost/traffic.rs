@@ -85,7 +85,7 @@ const ROUTES_CACHED: usize = 1_024;
 impl Bench {
     /// The size of each route cache, if not the default.
     pub(super) const fn routes_cached(settings: &BenchSettings) -> Option<usize> {
-        if settings.topics == Topics::New {
+        if matches!(settings.topics, Topics::New) {
             Some(ROUTES_CACHED)
         } else {
             None
