@@ -100,7 +100,7 @@ impl Buffers {
             add(queue, entry);
         }
         for queue in queues.values() {
-            queue.appended.send_replace(());
+            queue.appended.notify_waiters();
         }
     }
 
@@ -151,7 +151,7 @@ impl Buffers {
     pub(crate) fn push(&self, append: &Append) {
         let queue = self.queue(&append.action);
         queue.local.push_in_memory(append);
-        queue.appended.send_replace(());
+        queue.appended.notify_waiters();
     }
 
     /// The background task that removes finished entries from the store.

@@ -49,6 +49,9 @@ impl ConnectionSlot {
 
     /// Waits until there is a connection.
     pub(super) async fn connection(&self) -> AnyConnection {
+        if let Some(connection) = &*self.connection.borrow() {
+            return Arc::clone(connection);
+        }
         let mut changes = self.connection.subscribe();
         loop {
             let current = changes.borrow_and_update().clone();

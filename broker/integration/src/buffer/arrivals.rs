@@ -22,7 +22,7 @@ impl Buffers {
                 self.backing.next_position.store(first.0, Relaxed);
                 _ = self.backing.first_reported.set(first.0);
                 for queue in lock(&self.queues).values() {
-                    queue.appended.send_replace(());
+                    queue.appended.notify_waiters();
                 }
             }
             AppendEvent::Releasing(releases) => {

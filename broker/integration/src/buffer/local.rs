@@ -199,14 +199,18 @@ impl Queue {
         max_entries: usize,
         max_bytes: usize,
     ) -> Result<(Vec<Entry>, usize), String> {
-        let mut appended = self.appended.subscribe();
         loop {
-            let may_have_more = {
+            let appended = self.appended.notified();
+            let (is_repeat, has_unread) = {
                 let state = lock(&self.local.state);
-                from < state.read_below || self.level.entries() > state.unreleased.len() as u64
+                let read = state.unreleased.len() as u64;
+                (from < state.read_below, self.level.entries() > read)
             };
-            let entries = if may_have_more {
+            let entries = if is_repeat {
                 self.peek_local(from, max_entries, max_bytes).await?
+            } else if has_unread {
+                let page = Page::new(max_entries, max_bytes);
+                self.read_now(from, page).await?
             } else {
                 Vec::new()
             };
@@ -228,10 +232,7 @@ impl Queue {
                 tail.drop_below(state.read_below);
                 return Ok((entries, stored));
             }
-            appended
-                .changed()
-                .await
-                .map_err(|error| error.to_string())?;
+            appended.await;
         }
     }
 

@@ -105,7 +105,7 @@ impl Queue {
 
     pub(crate) fn add(&self, term: Number, entries: u64, bytes: u64) {
         self.update(|merge| merge.add(term, entries, bytes));
-        self.appended.send_replace(());
+        self.appended.notify_waiters();
     }
 
     /// In a cluster, takes the entries that this node has sent to other leaders out of the level.
@@ -130,10 +130,10 @@ impl Queue {
         max_entries: usize,
         max_bytes: usize,
     ) -> Result<Vec<Entry>, String> {
-        let mut added = self.appended.subscribe();
         loop {
+            let appended = self.appended.notified();
             if !lock(&self.partitioned.merge).has_entries(from) {
-                added.changed().await.map_err(|error| error.to_string())?;
+                appended.await;
                 continue;
             }
             let entries = self.read_merged(from, max_entries, max_bytes).await?;

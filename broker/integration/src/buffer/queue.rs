@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use broker_connectors::{Buffer, Depth, Entry};
 use shard_engine::BufferLevel;
 use store_model::{BufferKey, Number};
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::{Notify, OnceCell, watch};
 
 use super::local::Local;
 use super::partitioned::Partitioned;
@@ -28,8 +28,8 @@ pub(crate) struct Queue {
     pub(super) backing: Arc<Backing>,
     /// Set when `level` includes the entries of earlier processes.
     counted: OnceCell<()>,
-    /// Changes when it has new entries.
-    pub(super) appended: watch::Sender<()>,
+    /// Wakes its readers when it has new entries.
+    pub(super) appended: Notify,
     pub(super) local: Local,
     /// Takes the place of `local` on a cluster node.
     pub(super) partitioned: Arc<Partitioned>,
@@ -42,7 +42,7 @@ impl Queue {
             level,
             backing,
             counted: OnceCell::new(),
-            appended: watch::Sender::default(),
+            appended: Notify::new(),
             local: Local::default(),
             partitioned: Arc::default(),
         }
