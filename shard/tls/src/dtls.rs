@@ -30,10 +30,10 @@ use crate::{ClientCertificates, TlsAcceptor, TlsSettings, TlsSettingsError};
 const CERTIFICATE_SUITES: &str = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE-ECDSA-AES128-CCM:\
                                   ECDHE-ECDSA-AES128-CCM8:ECDHE-ECDSA-AES128-SHA256";
 
-/// Suites with pre-shared keys. Those with forward secrecy are preferred.
-const PSK_SUITES: &str = "ECDHE-PSK-CHACHA20-POLY1305:ECDHE-PSK-AES128-CBC-SHA256:\
-                          PSK-AES128-GCM-SHA256:PSK-AES256-GCM-SHA384:PSK-CHACHA20-POLY1305:\
-                          PSK-AES128-CCM:PSK-AES128-CCM8:PSK-AES128-CBC-SHA256";
+/// Suites with pre-shared keys.
+const PSK_SUITES: &str = "ECDHE-PSK-CHACHA20-POLY1305:PSK-AES128-GCM-SHA256:PSK-AES256-GCM-SHA384:\
+                          PSK-CHACHA20-POLY1305:PSK-AES128-CCM:PSK-AES128-CCM8:\
+                          ECDHE-PSK-AES128-CBC-SHA256:PSK-AES128-CBC-SHA256";
 
 /// `SSL_OP_NO_ENCRYPT_THEN_MAC`: with that extension, OpenSSL ends a session at one forged record.
 const NO_ENCRYPT_THEN_MAC: SslOptions = SslOptions::from_bits_retain(1 << 19);
@@ -157,7 +157,6 @@ fn context(settings: &TlsSettings) -> Result<SslContextBuilder, ErrorStack> {
         Some(_) => PSK_SUITES,
         None => CERTIFICATE_SUITES,
     })?;
-    // The cheapest group comes first. The server's order applies to groups and suites alike.
     context.set_groups_list("X25519:P-256:P-384:P-521")?;
     context.set_sigalgs_list(
         "ECDSA+SHA256:ECDSA+SHA384:ECDSA+SHA512:ed25519:RSA-PSS+SHA256:RSA-PSS+SHA384:\
@@ -165,7 +164,6 @@ fn context(settings: &TlsSettings) -> Result<SslContextBuilder, ErrorStack> {
     )?;
     context.set_options(
         SslOptions::COOKIE_EXCHANGE
-            | SslOptions::CIPHER_SERVER_PREFERENCE
             | SslOptions::NO_QUERY_MTU
             | SslOptions::NO_COMPRESSION
             | SslOptions::NO_RENEGOTIATION

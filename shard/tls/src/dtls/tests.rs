@@ -24,16 +24,12 @@ fn acceptor() -> DtlsAcceptor {
 
 /// A hello that offers `TLS_PSK_WITH_AES_128_CCM_8`.
 fn hello(cookie: &[u8]) -> Vec<u8> {
-    hello_with(cookie, &[0, 2, 0xC0, 0xA8, 1, 0])
-}
-
-/// A hello in which `rest` has the suites, the compression methods and the extensions.
-fn hello_with(cookie: &[u8], rest: &[u8]) -> Vec<u8> {
-    let [length, rest_length] = [cookie, rest].map(|it| u8::try_from(it.len()).unwrap());
-    let (size, number) = (36 + length + rest_length, u8::from(length > 0));
+    let length = u8::try_from(cookie.len()).unwrap();
+    let (size, number) = (42 + length, u8::from(length > 0));
     let record = [22, 254, 253, 0, 0, 0, 0, 0, 0, 0, number, 0, size + 12];
     let message = [1, 0, 0, size, 0, number, 0, 0, 0, 0, 0, size, 254, 253];
-    [&record[..], &message, &[7; 32], &[0, length], cookie, rest].concat()
+    let rest = [0, 2, 0xC0, 0xA8, 1, 0];
+    [&record[..], &message, &[7; 32], &[0, length], cookie, &rest].concat()
 }
 
 #[test]
@@ -70,29 +66,4 @@ fn the_hello_with_a_cookie_gets_a_server_hello() {
     let peer = SocketAddr::from(([127, 0, 0, 1], 1));
     let repeated = acceptor.inspect(&hello, peer, Some(&session), Duration::ZERO);
     assert_eq!(repeated, DtlsHello::Other);
-}
-
-#[test]
-fn the_key_exchange_uses_the_cheapest_group_that_the_client_offers() {
-    let (p256, p384, p521, x25519) = (23, 24, 25, 29);
-    for (first, second, expected) in [
-        (p384, x25519, x25519),
-        (p384, p256, p256),
-        (p521, p384, p384),
-    ] {
-        // `TLS_ECDHE_PSK_WITH_CHACHA20_POLY1305_SHA256`, and the extension `supported_groups`.
-        let suites = [0, 2, 0xCC, 0xAC, 1, 0];
-        let extensions = [0, 10, 0, 10, 0, 6, 0, 4, 0, first, 0, second];
-        let hello = hello_with(&[1; COOKIE_BYTES], &[&suites[..], &extensions].concat());
-        let (mut session, mut output) = (acceptor().accept(&hello).unwrap(), DtlsOutput::default());
-        session.receive(&hello, &mut output).unwrap();
-        let records = output.wire.concat();
-        let key_exchange = &records[13 + usize::from(records[12])..];
-        assert_eq!(
-            key_exchange[13], 12,
-            "a ServerKeyExchange follows the ServerHello"
-        );
-        // An empty identity hint, and a named curve.
-        assert_eq!(key_exchange[25..30], [0, 0, 3, 0, expected]);
-    }
 }
