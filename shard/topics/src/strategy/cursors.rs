@@ -16,8 +16,7 @@ pub struct Cursors {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Cursor {
-    /// The member whose turn it is, below the member count at the last pick.
-    position: usize,
+    next: u32,
     /// The member count at the last pick, and its cached [`stride`].
     stride: (usize, usize),
     sticky: Option<ShardId>,
@@ -70,11 +69,9 @@ impl Cursors {
         }
         if cursor.stride.0 != total {
             cursor.stride = (total, stride(total));
-            cursor.position %= total;
         }
-        let position = cursor.position;
-        let next = position + cursor.stride.1;
-        cursor.position = next.checked_sub(total).unwrap_or(next);
+        let position = cursor.next as usize % total * cursor.stride.1 % total;
+        cursor.next = cursor.next.wrapping_add(1);
         let next = at(&group.shards, weight, position)?;
         cursor.sticky = Some(next.shard);
         Some(next.shard)

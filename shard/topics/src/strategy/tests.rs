@@ -228,3 +228,20 @@ fn a_publishers_turns_for_one_shard_do_not_come_in_a_row() {
     let longest = shards.chunk_by(|a, b| a == b).map(<[u32]>::len).max();
     assert!(longest.expect("not empty") <= 2, "{shards:?}");
 }
+
+#[test]
+fn round_robin_starves_no_member_while_another_comes_and_goes() {
+    let mut world = World::new(&[(1, 0), (1, 0), (2, 0)]);
+    let mut counts = BTreeMap::<_, u32>::new();
+    for number in 0..1_200_u32 {
+        let mut shards = world.route.shards.to_vec();
+        shards[2].online = 1 + number % 2;
+        world.route.shards = shards.into();
+        let member = world.publish(Strategy::RoundRobin, number.into());
+        *counts
+            .entry(member.expect("a member").0 / 1_000)
+            .or_default() += 1;
+    }
+    assert_eq!(counts.len(), 3);
+    assert!(counts.values().all(|it| *it >= 200), "{counts:?}");
+}
