@@ -76,8 +76,8 @@ pub(crate) const BEHIND_COMMIT_MAX: Duration = Duration::from_millis(1);
 /// How much longer than a sync a batch waits for acknowledgements, so that one which wakes another shard is not late. At the limit, it is submitted.
 pub(crate) const ACK_WAIT_SLACK: Duration = Duration::from_micros(200);
 
-/// The pause after an entry that is offered to its action, in which a batch that nothing waits for ends. Without such a pause, it ends
-/// when it has lingered for the whole time.
+/// In the last tenth of its time, a batch that nothing waits for ends this long after an offered entry, if its action has confirmed that.
+/// Otherwise it lingers for the whole time.
 pub(crate) const OFFER_PAUSE: Duration = Duration::from_millis(1);
 
 /// Entries in flight of a batch that waits for their acknowledgements. A batch with more is written.

@@ -98,12 +98,15 @@ impl Pacer {
             .map(|_| operations.len());
         if open.lingering.is_none() || self.settings.interval.is_zero() {
             open.due = open.due.min(now + self.settings.interval);
-        } else if matches!(operations.last(), Some(Operation::Append(_)))
-            && open.lingering > seen
-            && open.latest <= now + self.settings.interval
+        } else if let Some(Operation::Append(last)) = operations.last()
+            && open.latest <= now + self.settings.linger / 10
         {
             // An entry that is added just before the end would be written, although its action is about to confirm it.
-            open.due = open.latest.min(now + OFFER_PAUSE);
+            if open.lingering > seen {
+                open.due = open.latest.min(now + OFFER_PAUSE);
+            } else if open.due <= now && !last.is_confirmed() {
+                open.due = open.latest;
+            }
         }
         self.open =
             (now < open.due && operations.len() < OPEN_BATCH_OPERATIONS_MAX).then_some(open);

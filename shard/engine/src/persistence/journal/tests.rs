@@ -633,15 +633,23 @@ fn an_offered_entry_that_nothing_waits_for_lingers_and_wakes_no_shard() {
 
 #[test]
 fn a_lingering_batch_ends_in_a_pause_between_offers_and_never_late() {
-    // An action confirms each entry in the next tick.
     let tick = Duration::from_micros(100);
-    for (ticks_per_offer, is_written) in [(20, false), (33, false), (50, false), (5, true)] {
+    for (ticks_per_offer, ticks_to_confirm, is_written) in [
+        (20, 1, false),
+        (33, 1, false),
+        (50, 1, false),
+        (310, 30, false),
+        (5, 1, true),
+    ] {
         let mut idle = Idle::new(false);
         let latest = idle.now + CommitSettings::PACED.linger;
-        let (mut entry, mut outcome) = (None::<Arc<SharedAppend>>, (0, None));
+        let (mut entry, mut outcome) = (None, (0, None));
         for count in 0.. {
-            _ = entry.take().map(|it| it.confirm(false));
-            entry = (count % ticks_per_offer == 0).then(|| offer(&mut idle.journal));
+            if count % ticks_per_offer == 0 {
+                entry = Some(offer(&mut idle.journal));
+            } else if count % ticks_per_offer == ticks_to_confirm {
+                _ = entry.take().map(|it| it.confirm(false));
+            }
             outcome = idle.turn();
             if outcome != (0, None) {
                 break;
