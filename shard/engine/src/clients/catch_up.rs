@@ -4,13 +4,17 @@
 //! collects the messages until all backlogs have arrived, and delivers them in the order in which they were published.
 
 use core::time::Duration;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use shard_topics::{SessionIndex, SubscriptionId};
 use wire_message::{Instant, Message, MessageRef, PublisherId, Qos};
 
 /// Bytes of a shard's collected messages. Full: they are delivered, and the rest of the backlogs follows as it arrives.
 const COLLECTED_BYTES_MAX: usize = 64 << 20;
+
+/// Subscriptions that are made while messages wait. Full: the same.
+const SUBSCRIPTIONS_MAX: usize = 1 << 20;
 
 /// The failover timeouts for which a shard collects after a link has resumed. Full: the same.
 const COLLECTING_TIMEOUTS_MAX: u32 = 4;
@@ -24,11 +28,22 @@ const RELEASES_PER_TURN_MAX: usize = 1024;
 /// The messages for clean sessions that wait for older ones.
 #[derive(Debug)]
 pub(crate) struct CatchUp {
-    messages: VecDeque<Arc<Message>>,
+    messages: VecDeque<Collected>,
+    /// The number of the next message to arrive.
+    next_arrival: u64,
+    /// The first arrival for each subscription that was made while messages waited.
+    first_arrivals: BTreeMap<(SessionIndex, SubscriptionId), u64>,
     bytes: usize,
     /// Those of which a message has been collected.
     publishers: BTreeSet<PublisherId>,
     phase: Phase,
+}
+
+/// A message, and its number in the order of arrival.
+#[derive(Debug)]
+pub(crate) struct Collected {
+    pub(crate) message: Arc<Message>,
+    arrival: u64,
 }
 
 #[derive(Debug)]
@@ -54,6 +69,8 @@ impl Default for CatchUp {
     fn default() -> Self {
         Self {
             messages: VecDeque::new(),
+            next_arrival: 0,
+            first_arrivals: BTreeMap::new(),
             bytes: 0,
             publishers: BTreeSet::new(),
             phase: Phase::Releasing { added: 0 },
@@ -107,7 +124,7 @@ impl CatchUp {
     fn begin_releasing(&mut self) {
         self.messages
             .make_contiguous()
-            .sort_by_key(|it| it.received_at());
+            .sort_by_key(|it| it.message.received_at());
         self.phase = Phase::Releasing { added: 0 };
     }
 
@@ -120,7 +137,9 @@ impl CatchUp {
         let published_at = message.received_at();
         self.publishers.insert(message.publisher());
         self.bytes += message.cost_bytes();
-        self.messages.push_back(message);
+        let arrival = self.next_arrival;
+        self.next_arrival += 1;
+        self.messages.push_back(Collected { message, arrival });
         match &mut self.phase {
             Phase::Releasing { added } => *added += 1,
             Phase::Collecting { .. } if self.bytes >= COLLECTED_BYTES_MAX => self.begin_releasing(),
@@ -132,19 +151,35 @@ impl CatchUp {
         }
     }
 
+    /// Records a new subscription, which gets none of the messages that have arrived so far.
+    pub(crate) fn handle_subscription(&mut self, session: SessionIndex, id: SubscriptionId) {
+        if !self.messages.is_empty() {
+            self.first_arrivals.insert((session, id), self.next_arrival);
+        }
+        if self.first_arrivals.len() >= SUBSCRIPTIONS_MAX && !self.is_releasing() {
+            self.begin_releasing();
+        }
+    }
+
+    /// Whether a subscription existed when a message arrived.
+    pub(crate) fn is_for(&self, it: &Collected, session: SessionIndex, id: SubscriptionId) -> bool {
+        let first = self.first_arrivals.get(&(session, id));
+        first.is_none_or(|first| *first <= it.arrival)
+    }
+
     pub(crate) const fn is_releasing(&self) -> bool {
         matches!(self.phase, Phase::Releasing { .. })
     }
 
     /// Takes the messages to deliver in this turn.
-    pub(crate) fn release(&mut self) -> Vec<Arc<Message>> {
+    pub(crate) fn release(&mut self) -> Vec<Collected> {
         let Phase::Releasing { added } = &mut self.phase else {
             return Vec::new();
         };
         let count = RELEASES_PER_TURN_MAX + core::mem::take(added);
         let due = self.messages.drain(..count.min(self.messages.len()));
         let due: Vec<_> = due.collect();
-        self.bytes -= due.iter().map(|it| it.cost_bytes()).sum::<usize>();
+        self.bytes -= due.iter().map(|it| it.message.cost_bytes()).sum::<usize>();
         due
     }
 
@@ -188,7 +223,7 @@ mod tests {
 
     fn released(catch_up: &mut CatchUp) -> Vec<u8> {
         let messages = catch_up.release();
-        messages.iter().map(|it| it.payload()[0]).collect()
+        messages.iter().map(|it| it.message.payload()[0]).collect()
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use core::num::NonZeroU32;
 
 use shard_session::Overflow;
-use shard_topics::{FilterId, GroupId, Member, Subscriber, Subscription};
+use shard_topics::{FilterId, GroupId, Member, SessionIndex, Subscriber, Subscription};
 use wire_message::{Instant, MessageRef, Qos};
 use wire_mqtt::{ReasonCode, Version};
 
@@ -48,7 +48,7 @@ impl Engine {
         }
         self.budget.charge(matches.len());
         if self.broadcasts.affect(matches, self.router.index()) {
-            return self.deliver_paced(envelope, matches, stored, out);
+            return self.deliver_paced(envelope, matches, stored, |_, _| true, out);
         }
         let merges = self.clients.settings.mqtt.overlap == Overlap::One;
         let mut refused = core::mem::take(&mut self.refused);
@@ -75,7 +75,7 @@ impl Engine {
             deliver(receivers);
         } else if merges {
             let copies;
-            (any, copies) = self.copies(envelope.message(), matches);
+            (any, copies) = self.copies(envelope.message(), matches, |_, _| true);
             self.clients
                 .deliver_copies(&copies, envelope, stored, &mut refused, out);
         } else {
@@ -86,16 +86,22 @@ impl Engine {
         any
     }
 
-    /// Whether these filters have any subscriber, and the copies for them, sorted by session.
-    fn copies(&mut self, message: &MessageRef<'_>, matches: &[FilterId]) -> (bool, Vec<Copy>) {
+    /// Whether these filters have any subscriber, and the copies for those that `is_for` accepts, sorted by session.
+    fn copies(
+        &mut self,
+        message: &MessageRef<'_>,
+        matches: &[FilterId],
+        is_for: impl Fn(SessionIndex, FilterId) -> bool,
+    ) -> (bool, Vec<Copy>) {
         let (clients, index) = (&mut self.clients, self.router.index());
-        let filters = || matches.iter().map(|id| index.filter(*id));
-        let count = filters().fold(0, |count, it| count + it.subscribers_count());
+        let filters = matches.iter().map(|id| index.filter(*id));
+        let count = filters.fold(0, |count, it| count + it.subscribers_count());
         let mut copies = Vec::with_capacity(count);
-        for filter in filters() {
-            filter.subscribers().for_each(|subscriber| {
-                if let Some((session, options)) =
-                    clients.options_for(&mut self.streams, &subscriber, message)
+        for id in matches {
+            index.filter(*id).subscribers().for_each(|subscriber| {
+                if is_for(subscriber.session, *id)
+                    && let Some((session, options)) =
+                        clients.options_for(&mut self.streams, &subscriber, message)
                 {
                     let is_written = clients.sessions.get(session).is_some_and(|it| {
                         it.is_stored()
@@ -118,19 +124,21 @@ impl Engine {
         (count > 0, copies)
     }
 
-    /// Like [`Self::deliver_plain`], for a [broadcast](super::broadcast) or while one is unfinished.
+    /// Like [`Self::deliver_plain`], for a [broadcast](super::broadcast) or while one is unfinished. Only the
+    /// subscriptions that `is_for` accepts get the message.
     #[cold]
-    fn deliver_paced(
+    pub(crate) fn deliver_paced(
         &mut self,
         envelope: &mut Envelope<'_>,
         matches: &[FilterId],
         stored: bool,
+        is_for: impl Fn(SessionIndex, FilterId) -> bool,
         out: &mut Outputs,
     ) -> bool {
         let merges = self.clients.settings.mqtt.overlap == Overlap::One;
         let mut any = false;
         for filters in matches.chunks(if merges { matches.len() } else { 1 }) {
-            let (has_subscribers, mut copies) = self.copies(envelope.message(), filters);
+            let (has_subscribers, mut copies) = self.copies(envelope.message(), filters, &is_for);
             any |= has_subscribers;
             self.budget.charge(copies.len());
             self.broadcast_handler().defer(&mut copies, envelope, out);

@@ -92,6 +92,9 @@ impl Engine {
             Registration::Replaced(id) => id,
             Registration::Added(id, interested) => {
                 self.clients.counters.client_subscribe += 1;
+                if let Some(catch_up) = self.clients.cluster.catch_up_mut() {
+                    catch_up.handle_subscription(SessionIndex(session.index()), id);
+                }
                 if let Some(interested) = interested {
                     let awaited =
                         self.interest_handler()

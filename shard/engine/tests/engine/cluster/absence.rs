@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use shard_engine::Durability;
 use wire_message::Qos;
+use wire_mqtt::FilterRequest;
 
+use super::barriers::subscribe;
 use super::nodes::Nodes;
 use super::partitions::member;
 use crate::engine_stored::harness::Client;
@@ -94,6 +96,38 @@ fn a_clean_subscriber_gets_no_older_message_from_a_node_that_was_cut_off() {
         assert_eq!(nodes.brokers[0].payloads(valve), ["first", "open", "close"]);
         assert!(!is_acknowledged(&mut nodes, AWAY, old) && nodes.brokers[AWAY].is_closed(old));
     }
+}
+
+#[test]
+fn a_subscription_gets_nothing_that_its_node_has_collected_before_it() {
+    let mut nodes = cluster();
+    let [early, again, wider, late] =
+        ["early", "again", "wider", "late"].map(|id| nodes.connect_clean(AWAY, id).0);
+    for client in [early, again, wider] {
+        nodes.subscribe(AWAY, client, "valve", Qos::AtLeastOnce);
+    }
+    let (controller, _) = nodes.connect_clean(0, "controller");
+    nodes.isolate(AWAY, true);
+    nodes.fail(AWAY);
+    nodes.advance(5 * SECOND);
+    nodes.brokers[0].publish(controller, "valve", "old", Qos::AtLeastOnce);
+    nodes.isolate(AWAY, false);
+    nodes.advance(SECOND);
+    assert!(
+        nodes.brokers[AWAY].payloads(early).is_empty(),
+        "it collects"
+    );
+    for (client, filter) in [(again, "valve"), (wider, "+"), (late, "valve")] {
+        let request = [FilterRequest::new(filter, Qos::AtLeastOnce)];
+        nodes.brokers[AWAY].send(client, &subscribe(&request));
+    }
+    nodes.settle();
+    nodes.brokers[0].publish(controller, "valve", "new", Qos::AtLeastOnce);
+    rejoin(&mut nodes);
+    for client in [early, again, wider] {
+        assert_eq!(nodes.brokers[AWAY].payloads(client), ["old", "new"]);
+    }
+    assert_eq!(nodes.brokers[AWAY].payloads(late), ["new"]);
 }
 
 #[test]

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use cluster_link::link::DeliveryTag;
-use shard_topics::FilterId;
+use shard_topics::{FilterId, TopicKey};
 use wire_message::Instant;
 
 use crate::engine::Engine;
-use crate::engine::publish::DeliveryMode;
 use crate::interface::Outputs;
 use crate::routing::Envelope;
 
@@ -53,15 +52,21 @@ impl Engine {
         let Some(mut catch_up) = self.clients.replace_catch_up(None) else {
             return;
         };
-        let mode = DeliveryMode {
-            plain: true,
-            stored: false,
-        };
-        for message in catch_up.release() {
-            let mut envelope = Envelope::shared(&message, now);
-            // It selects only the unreplicated sessions.
-            envelope.tag = Some(DeliveryTag::default());
-            self.deliver_forwarded(&mut envelope, mode, &[], now, out);
+        for collected in catch_up.release() {
+            let mut envelope = Envelope::shared(&collected.message, now);
+            let mut matches = self.router.take_matches();
+            let key = TopicKey::new(collected.message.topic(), self.info.seed);
+            matches.extend_from_slice(self.router.local_matches(key));
+            if !matches.is_empty() && !self.is_expired(envelope.message(), now) {
+                // It selects only the unreplicated sessions.
+                let filter = self.clients.cluster.filter_mut();
+                filter.begin(DeliveryTag::default());
+                let is_for =
+                    |session, id: FilterId| catch_up.is_for(&collected, session, id.into());
+                self.deliver_paced(&mut envelope, &matches, false, is_for, out);
+                self.clients.cluster.filter_mut().end();
+            }
+            self.router.return_matches(matches);
         }
         let rest = Some(catch_up).filter(|it| !it.is_finished());
         self.clients.replace_catch_up(rest);
