@@ -1,7 +1,7 @@
 //! The rules, schemas and bridges of one configuration, compiled and checked against each other.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use broker_config::value::ListenAddress;
 use broker_config::{Config, Document, Documents};
@@ -11,7 +11,7 @@ use broker_formats::{JqPool, Registry, SchemaCompiler, SchemaOrigin};
 use broker_plugins::{Extensions, Plugins};
 use serde::Deserialize as _;
 use serde_json::Value;
-use shard_engine::{RuleOptions, TopicLimits};
+use shard_engine::{BufferLevel, RuleOptions, TopicLimits};
 use shard_rules::{Diagnostic, Rule, Variables};
 use tracing::warn;
 
@@ -31,6 +31,8 @@ pub struct ManagedRule {
     /// Its metrics and errors, which outlast changes.
     pub state: Arc<RuleState>,
     pub(crate) actions: Vec<Action>,
+    /// The name and level of its dead-letter queue, which every rule set shares.
+    pub(crate) dead_letters: OnceLock<(Arc<str>, Arc<BufferLevel>)>,
 }
 
 impl ManagedRule {
@@ -127,10 +129,14 @@ impl Compiler {
             registry,
         };
         let mut rules = Vec::new();
+        // All three maps are ordered by ID, and those of `previous` have the same keys.
+        let documents = previous.rule_documents.0.values();
+        let mut known = previous.rules.iter().zip(documents).peekable();
         for (id, document) in &config.rule_engine.rules.0 {
-            let known = previous.rule_documents.0.get(id);
-            let is_unchanged = known.is_some_and(|it| Arc::ptr_eq(it, document));
-            let rule = match previous.rules.get(id) {
+            while known.next_if(|((other, _), _)| *other < id).is_some() {}
+            let former = known.next_if(|((other, _), _)| *other == id);
+            let is_unchanged = former.is_some_and(|(_, it)| Arc::ptr_eq(it, document));
+            let rule = match former.map(|((_, rule), _)| rule) {
                 Some(rule) if is_unchanged => Ok(Arc::clone(rule)),
                 other => allowance
                     .map_or(Ok(()), MemoryAllowance::check)
@@ -189,6 +195,7 @@ impl Compiler {
                         .map_err(|error| format!("sql: {error}"))?,
                 ),
                 actions: compile_actions(&definition.actions)?,
+                dead_letters: OnceLock::new(),
                 definition,
                 state: previous.map_or_else(
                     || Arc::new(RuleState::new(self.shards)),
@@ -237,6 +244,15 @@ impl Catalog {
             rule.check_jq(&**formats)?;
         }
         Ok(rule)
+    }
+
+    /// The IDs of the rules that `other` lacks.
+    pub(crate) fn rules_not_in(&self, other: &Self) -> impl Iterator<Item = &String> {
+        let mut others = other.rules.keys().peekable();
+        self.rules.keys().filter(move |id| {
+            while others.next_if(|it| it < id).is_some() {}
+            others.next_if_eq(id).is_none()
+        })
     }
 
     /// Logs the warnings of the rules that differ from `previous`, except those that `POST /rules` has returned to their author.
@@ -289,7 +305,11 @@ mod tests {
     use super::*;
 
     fn compile(rule: &Value, previous: &Catalog) -> Result<Catalog, String> {
-        let variables = [("SKEIN__RULE_ENGINE__RULES__R".to_owned(), rule.to_string())];
+        compile_all(&json!({"r": rule}), previous)
+    }
+
+    fn compile_all(rules: &Value, previous: &Catalog) -> Result<Catalog, String> {
+        let variables = [("SKEIN__RULE_ENGINE__RULES".to_owned(), rules.to_string())];
         let config = broker_config::load(None, variables).unwrap().config;
         let compiler = Compiler {
             plugins: Plugins::new(&config, 1),
@@ -346,6 +366,21 @@ mod tests {
                 error.starts_with("`rule_engine.rules.r`: ") && error.contains(expected),
                 "{error}"
             );
+        }
+    }
+
+    #[test]
+    fn added_and_removed_rules_are_found_and_the_others_are_shared() {
+        let with = |ids: &[&str], previous: &Catalog| {
+            let rule = |id: &&str| ((*id).to_owned(), json!({"sql": "SELECT * FROM \"t\""}));
+            compile_all(&ids.iter().map(rule).collect(), previous).unwrap()
+        };
+        let first = with(&["a", "b", "c", "e", "g"], &Catalog::default());
+        let second = with(&["c", "d", "e", "f"], &first);
+        assert!(first.rules_not_in(&second).eq(["a", "b", "g"]));
+        assert!(second.rules_not_in(&first).eq(["d", "f"]));
+        for id in ["c", "e"] {
+            assert!(Arc::ptr_eq(&first.rules[id], &second.rules[id]), "{id}");
         }
     }
 

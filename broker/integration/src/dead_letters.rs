@@ -21,7 +21,7 @@ use crate::integration::Shared;
 use crate::limits::{
     DEAD_LETTER_OVERSHOOT_BYTES_MIN, DEAD_LETTER_READ_BYTES_MAX, DEAD_LETTER_READ_MAX,
 };
-use crate::{Catalog, Integration, blocking, lock, now_ns, worker};
+use crate::{Catalog, Integration, ManagedRule, blocking, lock, now_ns, worker};
 
 /// How often ages are checked and alarms updated.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -88,11 +88,15 @@ impl Integration {
 
 impl Shared {
     /// Where the shards and the workers append the dead letters of a rule.
-    pub(crate) fn dead_letter_target(&self, catalog: &Catalog, rule: &str) -> BufferTarget {
-        let (name, limit) = (rule_buffer_name(rule), catalog.dead_letter_limits.bytes_max);
+    pub(crate) fn dead_letter_target(&self, catalog: &Catalog, rule: &ManagedRule) -> BufferTarget {
+        let (name, level) = rule.dead_letters.get_or_init(|| {
+            let name = rule_buffer_name(&rule.id);
+            (name.as_str().into(), self.buffers.level(&name))
+        });
+        let limit = catalog.dead_letter_limits.bytes_max;
         BufferTarget {
-            level: self.buffers.level(&name),
-            name: name.into(),
+            name: Arc::clone(name),
+            level: Arc::clone(level),
             bytes_max: limit + limit.max(DEAD_LETTER_OVERSHOOT_BYTES_MIN),
             refuses: false,
         }
@@ -100,10 +104,7 @@ impl Shared {
 
     /// Counts the dead letters that earlier processes have stored for the rules that `catalog` adds to `previous`.
     pub(crate) async fn count_rule_dead_letters(&self, catalog: &Catalog, previous: &Catalog) {
-        let added = catalog
-            .rules
-            .keys()
-            .filter(|id| !previous.rules.contains_key(*id));
+        let added = catalog.rules_not_in(previous);
         let mut names: Vec<_> = added.map(|id| rule_buffer_name(id)).collect();
         let buffers = Arc::clone(&self.buffers);
         let stored = blocking(move || {

@@ -26,10 +26,7 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) fn buffers(previous: &Catalog, next: &Catalog) -> Vec<String> {
     let actions = previous.plan.actions().map(|(name, _)| name);
     let actions = actions.filter(|name| next.plan.actions().all(|(other, _)| other != *name));
-    let rules = previous
-        .rules
-        .keys()
-        .filter(|id| !next.rules.contains_key(*id));
+    let rules = previous.rules_not_in(next);
     actions
         .flat_map(|name| [name.to_owned(), buffer_name(name)])
         .chain(rules.flat_map(|id| [deferred_buffer(id), rule_buffer_name(id)]))

@@ -104,7 +104,7 @@ impl Shared {
             rule: Arc::clone(&rule.rule),
             mode,
             counters: Arc::clone(&rule.state.counters),
-            dead_letters: Some(self.dead_letter_target(catalog, &rule.id)),
+            dead_letters: Some(self.dead_letter_target(catalog, rule)),
         }
     }
 }
