@@ -67,8 +67,7 @@ fn reset_offline(
         return Ok(None);
     }
     let file = data_dir.join(CHANGES_FILE);
-    let text = fs::read_to_string(&file).unwrap_or_default();
-    let (Some(mut changes), Some(key)) = (Changes::parse(&text), Changes::key(key)) else {
+    let (Ok(Some(mut changes)), Some(key)) = (Changes::read(data_dir), Changes::key(key)) else {
         return Ok(None);
     };
     if !changes.reset(&key) {

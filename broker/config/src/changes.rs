@@ -9,7 +9,6 @@ use std::sync::{Arc, LazyLock};
 
 use serde_json::{Map, Value};
 
-pub use self::stored::StoredChanges;
 use crate::check::segment;
 use crate::document::parse_value;
 use crate::documents::{collections, is_document};
@@ -82,36 +81,6 @@ impl Changes {
     #[must_use]
     pub fn from_stored(changes: impl IntoIterator<Item = (String, Change)>) -> Self {
         Self(changes.into_iter().filter_map(removed::migrated).collect())
-    }
-
-    /// Parses the output of [`core::fmt::Display`], as [stored changes](Self::from_stored); `None` if it is malformed.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        let Value::Object(all) = serde_json::from_str(text).ok()? else {
-            return None;
-        };
-        let change = |(key, change): (String, Value)| {
-            let text = |name: &str| change[name].as_str().map(str::to_owned);
-            let (value, by, at) = (text("value")?, text("by")?, text("at")?);
-            let scope = match change["scope"].as_str() {
-                None => Scope::Inherited,
-                Some("node") => Scope::Node,
-                Some(other) => {
-                    Scope::Cluster(u64::from_str_radix(other.strip_prefix("cluster:")?, 16).ok()?)
-                }
-            };
-            Some((
-                key,
-                Change {
-                    value,
-                    by,
-                    at,
-                    scope,
-                },
-            ))
-        };
-        let changes: Option<Vec<_>> = all.into_iter().map(change).collect();
-        changes.map(Self::from_stored)
     }
 
     /// Normalizes a key. `None` if it is malformed or refers to a list item.
@@ -220,6 +189,21 @@ impl Changes {
             .collect()
     }
 
+    /// Copies of these changes and of `next`, without those that are equal in both.
+    #[must_use]
+    pub fn differences(&self, next: &Self) -> [Self; 2] {
+        let (mut replaced, mut added) = (Vec::new(), Vec::new());
+        let mut new = next.0.iter().peekable();
+        for old in &self.0 {
+            added.extend(iter::from_fn(|| new.next_if(|it| it.0 < old.0)));
+            if new.next_if_eq(&old).is_none() {
+                replaced.push(old);
+            }
+        }
+        added.extend(new);
+        [replaced, added].map(Self::from_iter)
+    }
+
     /// Removes the tombstones (`null` values) of documents that neither the file nor the change of
     /// an enclosing section defines.
     pub fn prune(&mut self, written: &FileSnapshot) {
@@ -261,6 +245,14 @@ impl Changes {
     pub(crate) fn tree(&self) -> Result<Node, Vec<Finding>> {
         self.check_limits()?;
         merged(self.0.iter().map(|(key, change)| node_of(key, change)))
+    }
+}
+
+/// Copies the entries.
+impl<'a> FromIterator<(&'a String, &'a Change)> for Changes {
+    fn from_iter<I: IntoIterator<Item = (&'a String, &'a Change)>>(entries: I) -> Self {
+        let copies = entries.into_iter().map(|it| (it.0.clone(), it.1.clone()));
+        Self(copies.collect())
     }
 }
 
@@ -434,7 +426,7 @@ mod tests {
         let changes = Changes(BTreeMap::from([("a.b".to_owned(), change)]));
         let stored = serde_json::json!({"a.b": {"value": "\"10/s\"", "by": "ada", "at": "now", "scope": "node"}});
         assert_eq!(changes.to_string(), format!("{stored:#}\n"));
-        assert_eq!(Changes::parse(&changes.to_string()), Some(changes));
+        assert_eq!(Changes::parse(changes.to_string()), Some(changes));
         assert_eq!(Changes::default().to_string(), "{}\n");
         let stored = serde_json::json!({
             "a.\"b.c\"": {"at": "now", "by": "a\nda", "scope": "cluster:1f", "value": "1"},

@@ -20,8 +20,8 @@ use crate::section::{DashboardConfig, PrometheusConfig, QueuesConfig, StreamsCon
 use crate::section::{ExhookConfig, PluginsConfig, RuleEngineConfig, SchemaRegistryConfig};
 use crate::unset::Unset;
 use crate::{
-    CHANGES_FILE, Changes, Effective, FileSnapshot, Finding, Key, LoadError, Origin, Override,
-    TypedDocuments, check, environment, read, tls, warnings,
+    Changes, Effective, FileSnapshot, Finding, Key, LoadError, Origin, Override, TypedDocuments,
+    check, environment, tls, warnings,
 };
 
 section! {
@@ -157,7 +157,7 @@ pub fn load_effective(
     environment: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Loaded, LoadError> {
     let environment: BTreeMap<String, String> = environment.into_iter().collect();
-    let stored = |it: &Config| read::changes(&Path::new(&it.node.data_dir).join(CHANGES_FILE));
+    let stored = |it: &Config| Changes::read(&it.node.data_dir).map(Option::unwrap_or_default);
     let loaded = match load(file, environment.clone()) {
         Ok(loaded) => loaded,
         // The changes may complete a section, such as a listener whose address is in the environment.
@@ -250,7 +250,7 @@ fn read_lenient(
     if Unset::is_in(data_dir) {
         return None;
     }
-    let changes = read::changes(&Path::new(data_dir).join(CHANGES_FILE)).unwrap_or_default();
+    let changes = Changes::read(data_dir).ok().flatten().unwrap_or_default();
     let (loaded, findings) = read_all(Ok(loaded.written), &changes, environment);
     Some((loaded, unset, findings))
 }

@@ -50,8 +50,7 @@ mod warnings;
 pub use access_lists::AccessLists;
 pub use apply::ApplyPlan;
 pub use changes::{
-    CHANGES_FILE, Change, Changes, Scope, StoredChanges, is_account_key, is_at_or_below,
-    is_node_key,
+    CHANGES_FILE, Change, Changes, Scope, is_account_key, is_at_or_below, is_node_key,
 };
 pub use check::has_port;
 pub use config::{

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use crate::document::{self, Source};
 use crate::node::Node;
-use crate::{Changes, Finding, LoadError, Origin, limits};
+use crate::{CHANGES_FILE, Changes, Finding, LoadError, Origin, limits};
 
 /// Bytes of a text file other than the configuration itself. More: refused.
 const TEXT_BYTES_MAX: usize = 1 << 30;
@@ -76,25 +76,26 @@ fn bytes_of(input: impl Read, bytes_max: usize) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Reads the stored run-time changes; empty if the file is missing.
-pub(crate) fn changes(path: &Path) -> Result<Changes, LoadError> {
-    let refused = |message: String| {
+impl Changes {
+    /// Reads the run-time changes of a data directory; `None` if it has no such file.
+    ///
+    /// # Errors
+    ///
+    /// If the file can't be read, or is malformed. The error names it.
+    pub fn read(data_dir: impl AsRef<Path>) -> Result<Option<Self>, LoadError> {
+        let path = data_dir.as_ref().join(CHANGES_FILE);
+        let message = match std::fs::read(&path).map(Self::parse) {
+            Ok(Some(changes)) => return Ok(Some(changes)),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Ok(None) => "does not have the format that the broker writes".to_owned(),
+            Err(error) => format!("the file can't be read: {error}"),
+        };
         let origin = Origin::File {
-            path: Arc::new(path.to_owned()),
+            path: Arc::new(path),
             line: None,
         };
         let findings = vec![Finding::new(&origin, message)];
-        LoadError { findings }
-    };
-    match std::fs::read_to_string(path) {
-        Ok(text) => {
-            let changes = Changes::parse(&text);
-            changes.ok_or_else(|| {
-                refused("does not have the format that the broker writes".to_owned())
-            })
-        }
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Changes::default()),
-        Err(error) => Err(refused(format!("the file can't be read: {error}"))),
+        Err(LoadError { findings })
     }
 }
 

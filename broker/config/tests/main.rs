@@ -12,5 +12,6 @@ mod reference;
 mod removed;
 mod secrets;
 mod settings;
+mod stored_changes;
 mod tls;
 mod warnings;

@@ -20,7 +20,7 @@ fn change(key: &str, value: &str, by: &str) -> Changes {
 
 /// The change after it is written and read again.
 fn stored(key: &str, value: &str, by: &str) -> Changes {
-    Changes::parse(&change(key, value, by).to_string()).expect("it was written so")
+    Changes::parse(change(key, value, by).to_string()).expect("it was written so")
 }
 
 #[test]

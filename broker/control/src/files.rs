@@ -2,8 +2,11 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+
+/// The size up to which a file of settings is rewritten at each change. Larger: the change is appended.
+pub const REWRITTEN_BYTES_MAX: u64 = 8 << 10;
 
 /// Writes a file atomically and durably, with access for the owner only.
 ///
@@ -16,6 +19,22 @@ pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
     file.sync_all()?;
     fs::rename(&new, path)?;
     sync_folder(path)
+}
+
+/// Appends to an existing file durably. A crash can leave any part of `content`.
+///
+/// # Errors
+///
+/// If others have access to the file, or any I/O error. The file is then cut back to its former length, if possible.
+pub fn append_private(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut file = OpenOptions::new().append(true).open(path)?;
+    let before = file.metadata()?;
+    if before.mode() & 0o077 != 0 {
+        return Err(io::Error::other("others have access to the file"));
+    }
+    let appended = file.write_all(content).and_then(|()| file.sync_data());
+    // The first error is the one to report.
+    appended.inspect_err(|_| _ = file.set_len(before.len()))
 }
 
 /// Creates an owner-only temporary file next to `path`. A stale one is removed first, because it may have wider permissions.

@@ -58,7 +58,7 @@ pub use cluster::{
 };
 pub use cluster_link::{FeatureLevel, NodeId};
 pub use control::{Control, ControlSettings, StartError};
-pub use files::write_private;
+pub use files::{REWRITTEN_BYTES_MAX, append_private, write_private};
 pub use http::{CorsPolicy, HttpConnection};
 pub use monitoring::{
     Alarm, AlarmLimits, Expiry, MonitoringSettings, Outcomes, Severity, metrics, status, sys_topics,

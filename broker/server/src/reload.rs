@@ -2,6 +2,7 @@
 
 mod accounts;
 mod changes;
+mod changes_file;
 mod engine_settings;
 mod layers;
 mod protection;
@@ -22,9 +23,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow};
 use broker_access::PolicyDiff;
 use broker_api::{Accounts, Keys};
-use broker_config::{
-    Changes, Config, Effective, FileSnapshot, Loaded, NodeConfig, StoredChanges, TenantsConfig,
-};
+use broker_config::{Changes, Config, Effective, FileSnapshot, Loaded, NodeConfig, TenantsConfig};
 use broker_control::{
     BrokerHandle, ConfigAction, Control, MemoryAllowance, ReloadRequest, WebhookTargets,
 };
@@ -35,6 +34,7 @@ use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tracing::{info, warn};
 
+use self::changes_file::ChangesFile;
 pub(crate) use self::engine_settings::EngineSettings;
 use self::report::{Report, changed_listeners};
 use self::watcher::Watcher;
@@ -47,7 +47,7 @@ use crate::run::alarm_limits;
 use crate::transports::{Certificates, transports};
 use crate::{access, cluster, data_dir, environment, logging, startup_log, telemetry};
 
-/// How often ticket keys, downloads and stopped listeners are attended to.
+/// How often ticket keys, downloads, stopped listeners and `changes.json` are attended to.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The reloadable state of a running broker.
@@ -81,8 +81,7 @@ pub(crate) struct Reload {
     shared: Option<Arc<Changes>>,
     /// The cluster's latest values, while they fail on this node.
     unapplied: Option<Arc<Changes>>,
-    /// What a change last wrote to `changes.json`.
-    stored: Option<StoredChanges>,
+    changes_file: ChangesFile,
     /// The keys whose values this node had before it joined, and which differ from the cluster's.
     inherited: Vec<String>,
     /// Whether the current request may be refused for lack of memory.
@@ -131,7 +130,7 @@ impl Reload {
             is_standalone: loaded.config.cluster.key_file.is_empty(),
             shared: None,
             unapplied: None,
-            stored: None,
+            changes_file: ChangesFile::open(loaded.config.node.data_dir.as_ref()),
             inherited: Vec::new(),
             is_budgeted: true,
         }
@@ -159,6 +158,7 @@ impl Reload {
                     self.crl_fetcher.poll(self.certificates.crl_caches()).await;
                     self.certificates.write_secrets();
                     self.close_drained_listeners().await;
+                    self.changes_file.tick();
                 }
                 _ = hangups.recv() => {
                     drop(Box::pin(self.serve(ConfigAction::Read, control)).await);

@@ -1,7 +1,7 @@
 //! A restore that is scheduled for this start, and the merge of the archive's run-time settings with the present ones.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 use broker_config::{
     CHANGES_FILE, Changes, Config, FileSnapshot, PresentSettings, RestoreMode, RestorePlan, Scope,
@@ -60,8 +60,7 @@ pub(crate) fn planner(file: Option<&Path>, config: &Config) -> RestorePlanner {
 
 /// The stored run-time changes; empty if there are none.
 fn read_changes(data_dir: &Path) -> Changes {
-    let text = fs::read_to_string(data_dir.join(CHANGES_FILE)).unwrap_or_default();
-    Changes::parse(&text).unwrap_or_default()
+    Changes::read(data_dir).ok().flatten().unwrap_or_default()
 }
 
 /// Stores the merged settings as a new version. If they would keep the broker from starting, the present ones stay.
@@ -130,8 +129,7 @@ fn plan(
     archived: Option<&[u8]>,
     restore: &PendingRestore,
 ) -> Result<(RestorePlan, Config), String> {
-    let archived = str::from_utf8(archived.unwrap_or(b"{}")).ok();
-    let archived = archived.and_then(Changes::parse);
+    let archived = Changes::parse(archived.unwrap_or(b"{}"));
     let archived = archived.ok_or("its `changes.json` is damaged")?;
     let data_dir = Path::new(&config.node.data_dir);
     let has_changes = data_dir.join(CHANGES_FILE).exists();

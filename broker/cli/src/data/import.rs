@@ -50,16 +50,17 @@ pub(super) fn data_import(
         let found = found.map_err(|error| CliError::with_sources(&error))?;
         let is_copy = !arguments.confirm && (found.is_foreign || is_unconfirmed(data_dir));
         (
-            plan_for(found.file.as_deref().and_then(parse).as_ref()),
+            plan_for(found.file.and_then(Changes::parse).as_ref()),
             is_copy,
         )
     } else {
         check_confirmed(arguments, data_dir, &mut archive, plan_for)?;
         let kept = kept_files(arguments, data_dir, file, present, &environment);
         let (imported, state) = run(folder, arguments, &mut archive, &kept)?;
-        let withheld = state.withheld.get(CHANGES_FILE).map(Vec::as_slice);
+        let withheld = state.withheld.get(CHANGES_FILE);
         // Without present settings, the import has written those of the archive.
-        let archived = present.map_or_else(|| settings(data_dir), |_| withheld.and_then(parse));
+        let archived =
+            present.map_or_else(|| settings(data_dir), |_| withheld.and_then(Changes::parse));
         let plan = plan_for(archived.as_ref());
         let failed = |error: io::Error| CliError::file("write to", data_dir, &error);
         if present.is_some_and(|it| *it != plan.changes) {
@@ -102,7 +103,7 @@ fn check_confirmed(
         let found = found.map_err(|error| CliError::with_sources(&error))?;
         let rewound = archive.rewind();
         rewound.map_err(|error| CliError::file("read", &arguments.from, &error))?;
-        plan_for(found.file.as_deref().and_then(parse).as_ref()).ended
+        plan_for(found.file.and_then(Changes::parse).as_ref()).ended
     } else {
         vec!["authentication or the ACL may end, because a pipe can't be checked first".to_owned()]
     };
@@ -249,13 +250,9 @@ fn write_summary(
     )
 }
 
-fn parse(text: &[u8]) -> Option<Changes> {
-    Changes::parse(str::from_utf8(text).ok()?)
-}
-
 /// The run-time settings of a data directory, unless they are missing or damaged.
 fn settings(data_dir: &Path) -> Option<Changes> {
-    Changes::parse(&fs::read_to_string(data_dir.join(CHANGES_FILE)).ok()?)
+    Changes::read(data_dir).ok()?
 }
 
 fn write_settings(data_dir: &Path, changes: &Changes) -> io::Result<()> {

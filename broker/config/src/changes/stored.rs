@@ -1,127 +1,99 @@
-//! The text of `changes.json`.
+//! The format of `changes.json`: a JSON object with all changes, and then any number of appended records.
+//!
+//! A record is one line with an object of the same form, in which `null` removes a key.
 
 use core::fmt;
-use core::ops::Range;
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
-use serde_json::Value;
+use serde_json::{Deserializer, Map, Value, json};
 
 use super::{Change, Changes, Scope};
 
-/// Changes with their text, from which the text of the next version takes its unchanged entries.
-#[derive(Debug)]
-pub struct StoredChanges {
-    changes: Arc<Changes>,
-    text: String,
-    /// Where each change is in `text`, in key order.
-    entries: Vec<Range<usize>>,
-}
-
-impl StoredChanges {
-    /// Encodes `changes`. The result does not depend on `former`, which only saves work.
+impl Changes {
+    /// Parses the file as [stored changes](Self::from_stored); `None` if it is malformed. A torn last record is ignored.
     #[must_use]
-    pub fn new(changes: Arc<Changes>, former: Option<&Self>) -> Self {
-        let (text, entries) = encode(&changes, former);
-        Self {
-            changes,
-            text,
-            entries,
+    pub fn parse(content: impl AsRef<[u8]>) -> Option<Self> {
+        let content = content.as_ref();
+        let mut objects = Deserializer::from_slice(content).into_iter::<Map<_, _>>();
+        let mut changes = BTreeMap::new();
+        apply(&mut changes, objects.next()?.ok()?)?;
+        loop {
+            let rest = content[objects.byte_offset()..].trim_ascii_start();
+            match objects.next() {
+                Some(Ok(record)) => apply(&mut changes, record)?,
+                Some(Err(error)) if !is_torn(rest, &error) => return None,
+                Some(Err(_)) | None => return Some(Self::from_stored(changes)),
+            }
         }
     }
 
-    /// The changes.
+    /// Whether the content of the file is a single JSON value, as 0.6.0 and other tools need it.
     #[must_use]
-    pub const fn changes(&self) -> &Arc<Changes> {
-        &self.changes
+    pub fn is_compacted(content: &[u8]) -> bool {
+        serde_json::from_slice::<Value>(content).is_ok()
     }
 
-    /// The changes as JSON, for [`Changes::parse`].
+    /// The record that turns a file with these changes into one with `next`.
     #[must_use]
-    pub fn text(&self) -> &str {
-        &self.text
-    }
-
-    fn encoded(&self) -> impl Iterator<Item = ((&String, &Change), &str)> {
-        let texts = self.entries.iter().map(|range| &self.text[range.clone()]);
-        self.changes.0.iter().zip(texts)
+    pub fn record_for(&self, next: &Self) -> String {
+        let [replaced, added] = self.differences(next);
+        let mut record: Map<_, _> = replaced.0.into_keys().map(|it| (it, Value::Null)).collect();
+        record.extend(added.0.iter().map(encode));
+        format!("{}\n", Value::Object(record))
     }
 }
 
-/// As JSON, for [`Changes::parse`].
+/// As a compacted file, for [`Changes::parse`].
 impl fmt::Display for Changes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&encode(self, None).0)
+        let all = Value::Object(self.0.iter().map(encode).collect());
+        writeln!(f, "{all:#}")
     }
 }
 
-/// The text of `changes`, and where each entry is in it.
-fn encode(changes: &Changes, former: Option<&StoredChanges>) -> (String, Vec<Range<usize>>) {
-    let mut text = String::with_capacity(former.map_or(0, |it| it.text.capacity()));
-    let mut entries = Vec::with_capacity(changes.0.len());
-    let mut known = former
-        .into_iter()
-        .flat_map(StoredChanges::encoded)
-        .peekable();
-    text.push('{');
-    for entry @ (key, change) in &changes.0 {
-        text.push_str(if entries.is_empty() { "\n" } else { ",\n" });
-        let start = text.len();
-        while known.next_if(|((other, _), _)| *other < key).is_some() {}
-        match known.next_if(|(other, _)| *other == entry) {
-            Some((_, encoded)) => text.push_str(encoded),
-            None => text.push_str(&encode_entry(key, change)),
+/// Applies one object of the file; `None` if it is malformed.
+fn apply(changes: &mut BTreeMap<String, Change>, object: Map<String, Value>) -> Option<()> {
+    for (key, entry) in object {
+        if entry.is_null() {
+            changes.remove(&key);
+        } else {
+            changes.insert(key, decode(&entry)?);
         }
-        entries.push(start..text.len());
     }
-    text.push_str(if entries.is_empty() { "}\n" } else { "\n}\n" });
-    (text, entries)
+    Some(())
 }
 
-fn encode_entry(key: &str, change: &Change) -> String {
-    let scope = match change.scope {
-        Scope::Inherited => None,
-        Scope::Node => Some("node".to_owned()),
-        Scope::Cluster(lineage) => Some(format!("cluster:{lineage:x}")),
+/// Whether the `rest` of the file is what a crash leaves of one record: its start, or zeros in place of some blocks.
+fn is_torn(rest: &[u8], error: &serde_json::Error) -> bool {
+    let line = rest.strip_suffix(b"\n").unwrap_or(rest);
+    let is_cut = error.is_eof() && line.len() == rest.len();
+    !line.contains(&b'\n') && (is_cut || line.contains(&0))
+}
+
+fn encode((key, change): (&String, &Change)) -> (String, Value) {
+    let mut entry = json!({"at": change.at, "by": change.by});
+    match change.scope {
+        Scope::Inherited => {}
+        Scope::Node => entry["scope"] = "node".into(),
+        Scope::Cluster(lineage) => entry["scope"] = format!("cluster:{lineage:x}").into(),
+    }
+    entry["value"] = change.value.as_str().into();
+    (key.clone(), entry)
+}
+
+fn decode(entry: &Value) -> Option<Change> {
+    let text = |name: &str| entry[name].as_str().map(str::to_owned);
+    let scope = match entry["scope"].as_str() {
+        None => Scope::Inherited,
+        Some("node") => Scope::Node,
+        Some(other) => {
+            Scope::Cluster(u64::from_str_radix(other.strip_prefix("cluster:")?, 16).ok()?)
+        }
     };
-    let scope = scope.map_or_default(|it| format!("\n    \"scope\": \"{it}\","));
-    let [key, at, by, value] = [key, &change.at, &change.by, &change.value].map(Value::from);
-    format!(
-        "  {key}: {{\n    \"at\": {at},\n    \"by\": {by},{scope}\n    \"value\": {value}\n  }}"
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn entry(key: &str, value: &str) -> (String, Change) {
-        let change = Change {
-            value: value.to_owned(),
-            by: "ada".to_owned(),
-            at: "now".to_owned(),
-            scope: Scope::Node,
-        };
-        (key.to_owned(), change)
-    }
-
-    #[test]
-    fn only_new_and_changed_entries_are_encoded() {
-        let before = Changes((0..1000).map(|it| entry(&format!("m{it}"), "1")).collect());
-        let mut after = before.clone();
-        after
-            .0
-            .extend(["a", "m5", "m5x", "z"].map(|key| entry(key, "\"2\"")));
-        after
-            .0
-            .retain(|key, _| !["m0", "m6", "m999"].contains(&key.as_str()));
-        after.0.get_mut("m7").unwrap().scope = Scope::Cluster(7);
-        let mut former = StoredChanges::new(Arc::new(before), None);
-        // An entry that is copied keeps this mark.
-        former.text = former.text.replace("ada", "ADA");
-        let next = StoredChanges::new(Arc::new(after.clone()), Some(&former));
-        assert_eq!(next.text().matches("ada").count(), 5);
-        let text = next.text().replace("ADA", "ada");
-        assert_eq!(text, after.to_string());
-        assert_eq!(Changes::parse(&text), Some(after));
-    }
+    Some(Change {
+        value: text("value")?,
+        by: text("by")?,
+        at: text("at")?,
+        scope,
+    })
 }

@@ -12,10 +12,7 @@ use super::{Reload, changes};
 pub(super) fn with_accounts(base: &Changes, other: &Changes) -> Arc<Changes> {
     let rest = base.0.iter().filter(|(key, _)| !is_account_key(key));
     let accounts = other.0.iter().filter(|(key, _)| is_account_key(key));
-    let all = rest.chain(accounts);
-    Arc::new(Changes(
-        all.map(|it| (it.0.clone(), it.1.clone())).collect(),
-    ))
+    Arc::new(rest.chain(accounts).collect())
 }
 
 /// Whether the two differ only in users and API keys.
@@ -60,6 +57,6 @@ impl Reload {
         control.set_overrides(overrides);
         control.set_config(changes::effective_values(&self.started, values));
         // Last, so that a full disk does not keep a revoked key alive.
-        self.write_changes(changes)
+        self.changes_file.write(changes)
     }
 }

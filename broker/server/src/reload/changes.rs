@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{anyhow, bail};
+use anyhow::bail;
 use broker_config::{
     Changes, Effective, LoadError, Loaded, Origin, is_at_or_below, is_for_new_connections,
     is_reloadable,
@@ -11,16 +11,6 @@ use broker_control::ConfigChange;
 
 /// Keys listed in a message. More: only counted.
 const NAMED_MAX: usize = 5;
-
-/// Parses the content of `changes.json`, if there is any.
-///
-/// # Errors
-///
-/// If it is malformed.
-pub(super) fn parse_stored(written: Option<&str>) -> anyhow::Result<Changes> {
-    let changes = written.map_or_else(|| Some(Changes::default()), Changes::parse);
-    changes.ok_or_else(|| anyhow!("earlier run-time changes can't be read"))
-}
 
 /// Whether the request changes `key` or one of its ancestors.
 pub(super) fn affects(request: &ConfigChange, key: &str) -> bool {
@@ -249,7 +239,7 @@ mod tests {
         let text = changes.to_string();
         // Resetting a key also resets its children.
         for key in [key, "mqtt"] {
-            let written = parse_stored(Some(&text)).expect("it was written so");
+            let written = Changes::parse(&text).expect("it was written so");
             let changes = changed(written, &change_of(key, None)).expect("it can be taken back");
             assert_eq!(changes, none());
         }

@@ -26,10 +26,10 @@ impl Layers {
     /// The layers of a cluster node's file. `shared` are the cluster's values if known, including those that the node
     /// overrides.
     pub(super) fn of_node(file: &Changes, shared: Option<&Arc<Changes>>) -> Self {
-        let stored = || Arc::new(copy(file.0.iter().filter(|(_, it)| is_shared(it))));
+        let stored = || Arc::new(file.0.iter().filter(|(_, it)| is_shared(it)).collect());
         Self {
             shared: shared.map_or_else(stored, Arc::clone),
-            own: Arc::new(copy(file.0.iter().filter(|(_, it)| !is_shared(it)))),
+            own: Arc::new(file.0.iter().filter(|(_, it)| !is_shared(it)).collect()),
         }
     }
 
@@ -197,10 +197,6 @@ const fn is_shared(change: &Change) -> bool {
     matches!(change.scope, Scope::Cluster(_))
 }
 
-fn copy<'a>(entries: impl Iterator<Item = (&'a String, &'a Change)>) -> Changes {
-    Changes(entries.map(|it| (it.0.clone(), it.1.clone())).collect())
-}
-
 /// The keys of a request with their changes; `None` resets a key.
 fn entries(request: &ConfigChange, scope: Scope) -> anyhow::Result<Vec<(String, Option<Change>)>> {
     if request.values.len() > KEYS_MAX {
@@ -293,7 +289,7 @@ mod tests {
             (layers.merged(), inherited),
             (Arc::new(expected.clone()), vec!["brought".to_owned()])
         );
-        assert_eq!(Changes::parse(&expected.to_string()), Some(expected));
+        assert_eq!(Changes::parse(expected.to_string()), Some(expected));
     }
 
     #[test]
@@ -311,7 +307,7 @@ mod tests {
             values: values_of(&shared),
             change: None,
         };
-        let file = Changes::parse(&shared.to_string()).unwrap();
+        let file = Changes::parse(shared.to_string()).unwrap();
         let (layers, inherited) = Layers::adopt(&file, config);
         let chosen = changes(&[("gateway.mqttsn.session_expiry_interval", "2h", CLUSTER)]);
         assert_eq!((&file, &*layers.merged()), (&chosen, &chosen));

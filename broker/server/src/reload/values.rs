@@ -1,19 +1,14 @@
 //! Run-time changes of single values. They build on the file as of the last reload, so that a
 //! change never applies unrelated edits.
 
-use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{anyhow, bail};
 use broker_config::{
-    CHANGES_FILE, Changes, Config, Effective, FileSnapshot, LoadError, Loaded, Scope,
-    StoredChanges, check_tls_kept, is_written,
+    Changes, Config, Effective, FileSnapshot, LoadError, Loaded, Scope, check_tls_kept, is_written,
 };
-use broker_control::{
-    AccessChain, BrokerHandle, ConfigChange, Control, NodeHistory, changes_of, write_private,
-};
+use broker_control::{AccessChain, BrokerHandle, ConfigChange, Control, NodeHistory, changes_of};
 use cluster_link::FeatureLevel;
 use tokio::task::spawn_blocking;
 use tracing::warn;
@@ -296,8 +291,8 @@ impl Reload {
         is_explicit: bool,
         control: &Control,
     ) -> anyhow::Result<Report> {
-        let (file, former) = (self.changes_file(), self.read_changes_text()?);
-        let before = self.parse_changes(former.as_deref())?;
+        let former = self.changes_file.read()?;
+        let before = Arc::clone(&former.changes);
         if before != changes && differ_only_in_accounts(&before, &changes) {
             self.apply_accounts(changes, request, control).await?;
             return Ok(Report::default());
@@ -317,7 +312,7 @@ impl Reload {
         if !request.values.is_empty() || request.restores.is_some() {
             notes.extend(self.check_streams(&validated.loaded.config).await?);
         }
-        self.write_changes(changes)?;
+        self.changes_file.write(changes)?;
         let log_level = self.log_level.clone();
         if changes::affects(request, "log.level") {
             // An explicit change replaces a temporary override of the level.
@@ -327,11 +322,7 @@ impl Reload {
             Box::pin(self.apply(validated.loaded, catalog, Reread::IfChanged, control)).await;
         if outcome.is_err() {
             self.log_level = log_level;
-            let restored = match former {
-                Some(former) => write_private(&file, former.as_bytes()),
-                None => fs::remove_file(&file),
-            };
-            restored.with_context(|| format!("restore {}", file.display()))?;
+            self.changes_file.restore(&former)?;
         }
         let mut report = outcome?;
         report.notes.extend(notes);
@@ -401,42 +392,9 @@ impl Reload {
         changes::describe_dropped(&before, &after, request)
     }
 
-    /// The path of `changes.json`.
-    fn changes_file(&self) -> PathBuf {
-        Path::new(&self.config.node.data_dir).join(CHANGES_FILE)
-    }
-
-    /// Replaces the stored changes durably.
-    pub(super) fn write_changes(&mut self, changes: Arc<Changes>) -> anyhow::Result<()> {
-        let stored = StoredChanges::new(changes, self.stored.as_ref());
-        write_private(&self.changes_file(), stored.text().as_bytes())?;
-        self.stored = Some(stored);
-        Ok(())
-    }
-
     /// Reads the stored changes.
     pub(super) fn stored_changes(&self) -> anyhow::Result<Arc<Changes>> {
-        self.parse_changes(self.read_changes_text()?.as_deref())
-    }
-
-    /// Parses the text of the stored changes, unless the result is cached.
-    fn parse_changes(&self, text: Option<&str>) -> anyhow::Result<Arc<Changes>> {
-        match &self.stored {
-            Some(stored) if text == Some(stored.text()) => Ok(Arc::clone(stored.changes())),
-            Some(_) | None => changes::parse_stored(text).map(Arc::new),
-        }
-    }
-
-    /// The text of `changes.json`, if it exists.
-    fn read_changes_text(&self) -> anyhow::Result<Option<String>> {
-        let file = self.changes_file();
-        match fs::read_to_string(&file) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            read => {
-                let text = read.with_context(|| format!("read {}", file.display()))?;
-                Ok(Some(text))
-            }
-        }
+        Ok(self.changes_file.read()?.changes)
     }
 
     /// Validates `changes` for the running broker and for its next start. The steps that compile patterns run on a

@@ -1,11 +1,13 @@
 """Changes of the configuration while the broker runs: at once, after a restart, or not at all."""
 
 import json
+import signal
 
 import pytest
 
 import transports
-from broker import HOST, free_port, until
+from bridges import ok
+from broker import HOST, Broker, free_port, until
 from raw import Closed, RawClient
 from test_api import api, run
 
@@ -61,6 +63,33 @@ def test_what_can_not_be_changes_nothing(start):
     changes = broker.folder / "data" / "changes.json"
     assert not changes.exists() or json.loads(changes.read_text()) == {}
     broker.client("c").quiet()
+
+
+def test_changes_of_a_large_configuration_are_appended_and_survive_a_crash(broker: Broker) -> None:
+    changes, sql = broker.folder / "data/changes.json", 'SELECT * FROM "t"'
+    ok(broker, "PUT", "/configs", {f"rule_engine.rules.r{it}": {"sql": sql} for it in range(100)})
+
+    def append(name: str) -> None:
+        before = changes.read_bytes()
+        ok(broker, "POST", "/rules", {"id": name, "sql": sql})
+        after = changes.read_bytes()
+        assert after.startswith(before) and len(after) - len(before) < 1000
+
+    def stored() -> set[str]:
+        return {key.removeprefix("rule_engine.rules.") for key in json.loads(changes.read_text())}
+
+    append("crashed")
+    ok(broker, "DELETE", "/rules/r0")
+    broker.terminate(signal.SIGKILL)
+    with changes.open("ab") as file:
+        file.write('{"rule_engine.rules.torn":{"at":"é'.encode()[:-1])
+    broker.start()
+    expected = {f"r{it}" for it in range(1, 100)} | {"crashed"}
+    assert stored() == expected
+    ok(broker, "GET", "/rules/crashed")
+    append("stopped")
+    assert broker.terminate() == 0
+    assert stored() == expected | {"stopped"}
 
 
 def test_a_change_leaves_alone_what_is_being_written(broker):

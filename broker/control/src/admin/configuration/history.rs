@@ -1,14 +1,20 @@
 //! The history of a node's own configuration changes. On a standalone broker, that is every change.
+//!
+//! The first line of the file is a [`State`] without values, and each further line an appended [`Record`].
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use broker_config::{CHANGES_FILE, Change, Changes, Scope};
-use broker_consensus::{Entry, State, Values};
+use broker_config::{Change, Changes, Scope};
+use broker_consensus::{Entry, Revision, State, Values};
+use serde::{Deserialize, Serialize};
 
 use crate::admin::reload::ConfigChange;
 use crate::backup::HISTORY_FILE;
-use crate::files::write_private;
+use crate::files::{REWRITTEN_BYTES_MAX, append_private, write_private};
+
+/// Bytes of appended records. Full: the file is compacted.
+const APPENDED_BYTES_MAX: u64 = 64 << 10;
 
 /// The versions of a node's own values. The values themselves are in `changes.json`.
 #[derive(Debug)]
@@ -17,12 +23,19 @@ pub struct NodeHistory {
     pub state: State,
 }
 
+/// One version, with the values of the keys that it has changed.
+#[derive(Deserialize, Serialize)]
+struct Record {
+    revision: Revision,
+    before: Values,
+    after: Values,
+}
+
 impl NodeHistory {
     /// Reads the history, which is empty if the file is missing or damaged. `current` holds the node's own values.
     #[must_use]
     pub fn read(data_dir: &Path, current: &Changes) -> Self {
-        let bytes = fs::read(data_dir.join(HISTORY_FILE)).unwrap_or_default();
-        let mut state: State = serde_json::from_slice(&bytes).unwrap_or_default();
+        let mut state = parse(&fs::read(data_dir.join(HISTORY_FILE)).unwrap_or_default());
         state.values = values_of(current);
         Self { state }
     }
@@ -38,29 +51,62 @@ impl NodeHistory {
         node: &str,
         [before, after]: [&Changes; 2],
     ) -> io::Result<()> {
-        let [before, after] = differing(before, after);
-        let Self { mut state } = Self::read(data_dir, &before);
-        let proposal = state.propose(change.revision(node), &values_of(&after));
-        state.apply(proposal);
-        state.values.clear();
-        write_private(&data_dir.join(HISTORY_FILE), &serde_json::to_vec(&state)?)
+        let [before, after] = before.differences(after).each_ref().map(values_of);
+        let record = Record {
+            revision: change.revision(node),
+            before,
+            after,
+        };
+        // The line end comes first, so that it also ends a torn record.
+        let line = format!("\n{}", serde_json::to_string(&record)?);
+        let path = data_dir.join(HISTORY_FILE);
+        let length = fs::metadata(&path).map_or(0, |it| it.len());
+        // Compacting at each multiple of the bound needs no look into the file.
+        let has_room = length % APPENDED_BYTES_MAX + (line.len() as u64) < APPENDED_BYTES_MAX;
+        if length > REWRITTEN_BYTES_MAX
+            && has_room
+            && append_private(&path, line.as_bytes()).is_ok()
+        {
+            return Ok(());
+        }
+        let mut state = parse(&fs::read(&path).unwrap_or_default());
+        record.apply_to(&mut state);
+        write_private(&path, &serde_json::to_vec(&state)?)
+    }
+
+    /// Rewrites the file if it has appended records, which 0.6.0 can't read.
+    ///
+    /// # Errors
+    ///
+    /// If the file can't be written.
+    pub fn compact(data_dir: &Path) -> io::Result<()> {
+        let path = data_dir.join(HISTORY_FILE);
+        let content = fs::read(&path).unwrap_or_default();
+        if !content.contains(&b'\n') {
+            return Ok(());
+        }
+        write_private(&path, &serde_json::to_vec(&parse(&content))?)
     }
 }
 
-/// Copies of `before` and `after` without the changes that are equal in both.
-fn differing(before: &Changes, after: &Changes) -> [Changes; 2] {
-    let (mut replaced, mut added) = (Changes::default(), Changes::default());
-    let mut new = after.0.iter().peekable();
-    for old in &before.0 {
-        while let Some((key, change)) = new.next_if(|it| it.0 < old.0) {
-            added.0.insert(key.clone(), change.clone());
-        }
-        if new.next_if_eq(&old).is_none() {
-            replaced.0.insert(old.0.clone(), old.1.clone());
-        }
+impl Record {
+    fn apply_to(self, state: &mut State) {
+        state.values = self.before;
+        let proposal = state.propose(self.revision, &self.after);
+        state.apply(proposal);
+        state.values.clear();
     }
-    added.0.extend(new.map(|it| (it.0.clone(), it.1.clone())));
-    [replaced, added]
+}
+
+/// The history in the file, without the lines that are torn or damaged.
+fn parse(content: &[u8]) -> State {
+    let mut lines = content.split(|byte| *byte == b'\n');
+    let first = lines.next().unwrap_or_default();
+    let mut state = serde_json::from_slice(first).unwrap_or_default();
+    for record in lines.filter_map(|line| serde_json::from_slice::<Record>(line).ok()) {
+        record.apply_to(&mut state);
+    }
+    state
 }
 
 impl ConfigChange {
@@ -108,7 +154,7 @@ pub fn changes_of(values: Values, scope: Scope) -> Changes {
 
 /// The changes in force; none if they can't be read.
 pub(crate) async fn read_changes(data_dir: Option<PathBuf>) -> Changes {
-    let read = || Changes::parse(&fs::read_to_string(data_dir?.join(CHANGES_FILE)).ok()?);
+    let read = || Changes::read(data_dir?).ok()?;
     tokio::task::spawn_blocking(read)
         .await
         .ok()
@@ -119,6 +165,47 @@ pub(crate) async fn read_changes(data_dir: Option<PathBuf>) -> Changes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn weight(value: u64) -> Changes {
+        let entry = Entry {
+            value: value.to_string(),
+            by: String::new(),
+            at: String::new(),
+        };
+        changes_of([("node.weight".to_owned(), entry)].into(), Scope::Node)
+    }
+
+    #[test]
+    fn a_long_history_is_appended_to_and_stays_bounded() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let (data_dir, mut rewrites) = (folder.path(), 0);
+        let content = || fs::read(data_dir.join(HISTORY_FILE)).expect("it exists");
+        for version in 1..=400 {
+            let [before, after] = [version - 1, version].map(weight);
+            NodeHistory::record(data_dir, &ConfigChange::default(), "n", [&before, &after])
+                .expect("written");
+            rewrites += usize::from(version > 100 && !content().contains(&b'\n'));
+            assert!((content().len() as u64) < APPENDED_BYTES_MAX);
+        }
+        assert!((1..=2).contains(&rewrites), "{rewrites}");
+        let state = NodeHistory::read(data_dir, &weight(400)).state;
+        assert_eq!(state.values_at(300), Ok(values_of(&weight(300))));
+        assert!(content().contains(&b'\n'));
+        NodeHistory::compact(data_dir).expect("written");
+        assert!(serde_json::from_slice::<State>(&content()).is_ok());
+        assert_eq!(NodeHistory::read(data_dir, &weight(400)).state, state);
+    }
+
+    /// The sample is a stored format: keep it unchanged.
+    #[test]
+    fn the_sample_with_a_torn_record_is_read() {
+        let mut state = parse(include_bytes!("../../../tests/samples/config_history.txt"));
+        state.values = values_of(&weight(3));
+        assert_eq!(state.version, 3);
+        for version in 0..3 {
+            assert_eq!(state.values_at(version), Ok(values_of(&weight(version))));
+        }
+    }
 
     #[test]
     fn a_version_is_recorded_from_the_changed_keys_alone() {
@@ -138,7 +225,7 @@ mod tests {
         };
         let before = with(&[("b", "old"), ("m5x", "removed"), ("y", "old")]);
         let after = with(&[("a", "added"), ("b", "new"), ("y", "new"), ("z", "added")]);
-        assert_eq!(differing(&before, &after).map(|it| it.0.len()), [3, 4]);
+        assert_eq!(before.differences(&after).map(|it| it.0.len()), [3, 4]);
         let folder = tempfile::tempdir().expect("a temporary directory");
         let change = ConfigChange::default();
         NodeHistory::record(folder.path(), &change, "node", [&before, &after]).expect("written");
