@@ -76,8 +76,8 @@ pub struct Controller {
     monitor: HealthMonitor,
     suspension: SuspensionTimer,
     exclusions: BTreeMap<NodeId, Exclusion>,
-    /// When the live nodes last reported no broken link among them.
-    connected_at: Option<Instant>,
+    /// The round since which the live nodes report a broken link among them.
+    broken_at: Option<Instant>,
 }
 
 impl Controller {
@@ -91,7 +91,7 @@ impl Controller {
             monitor: HealthMonitor::new(failover_timeout),
             suspension: SuspensionTimer::IDLE,
             exclusions: BTreeMap::new(),
-            connected_at: None,
+            broken_at: None,
         }
     }
 
@@ -168,12 +168,12 @@ impl Controller {
             .extend(self.monitor.judge(map, &working, &holders, now));
         let mut cut_off = self.cut_off(map, &holders, now);
         let is_live = |id: &NodeId| map.is_live(self.heartbeats[id].1.registration.member);
-        if !cut_off.iter().any(is_live) {
-            self.connected_at = Some(now);
-        } else if let Some(connected_at) = self.connected_at {
+        let is_broken = cut_off.iter().any(is_live);
+        self.broken_at = is_broken.then(|| self.broken_at.unwrap_or(now));
+        if let Some(broken_at) = self.broken_at {
             // A node's links are reported one by one, and the first does not show which end is at fault. The other end
             // must also have reported after that wait, or it may have crashed.
-            let since = connected_at + self.failover_timeout / 3;
+            let since = broken_at + self.failover_timeout / 3;
             cut_off.retain(|id| {
                 !is_live(id)
                     || self.other_ends(*id).count() > 1

@@ -115,9 +115,10 @@ fn a_link_that_a_crash_breaks_is_blamed_on_the_silent_end() {
             controller.handle_heartbeat(heartbeat(node, &[]), Instant::ZERO);
         }
         controller.reconcile(&map, Instant::ZERO, &mut commands);
-        // Its last heartbeat arrives after the link has broken.
-        controller.handle_heartbeat(heartbeat(crashed, &[]), Instant::ZERO + TIMEOUT / 5);
-        for now in [TIMEOUT / 3, TIMEOUT / 2].map(|it| Instant::ZERO + it) {
+        // The controller's thread stalls, and then reads that node's last heartbeat with the report of the broken link.
+        let resumed = Instant::ZERO + TIMEOUT * 2 / 5;
+        controller.handle_heartbeat(heartbeat(crashed, &[]), resumed);
+        for now in [0, 1, 2].map(|it| resumed + TIMEOUT / 5 * it) {
             controller.handle_heartbeat(heartbeat(healthy, &[crashed]), now);
             controller.handle_heartbeat(heartbeat(3, &[]), now);
             controller.reconcile(&map, now, &mut commands);
