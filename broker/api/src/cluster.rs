@@ -6,6 +6,7 @@
 mod ask;
 mod call;
 mod claims;
+mod coverage;
 #[cfg(test)]
 mod golden_tests;
 mod leader_wait;
@@ -32,11 +33,13 @@ pub(crate) use self::ask::{ask_others, ask_owner, encoded};
 use self::call::{Call, RESPONSE_BYTES_MAX, Target};
 pub(crate) use self::call::{Query, caller, has_caller};
 pub(crate) use self::claims::Claims;
-pub(crate) use self::leader_wait::LeaderWait;
+pub(crate) use self::coverage::Coverage;
+use self::coverage::{SERVED, WantsServed, with_served, write_served};
+pub(crate) use self::leader_wait::{no_leader, wait_for_leader};
 pub(crate) use self::merge::Merge;
 pub(crate) use self::routing::FanOut;
 use crate::auth::Caller;
-use crate::request::{IMPORT_BYTES_MAX, Problem};
+use crate::request::{IMPORT_BYTES_MAX, Problem, unescape};
 
 /// The header that lists the nodes that failed, as JSON.
 const FAILED_NODES: &str = "skein-failed-nodes";
@@ -98,7 +101,7 @@ pub(crate) async fn fan_out(broker: BrokerHandle, mut request: Request, next: Ne
     };
     let handled = async {
         let response = if is_from_node {
-            next.run(request).await
+            answer_node(&broker, request, next).await
         } else {
             *request.uri_mut() = query.to_uri(request.uri().path());
             route(broker, (fan_out, node), request, next)
@@ -112,6 +115,16 @@ pub(crate) async fn fan_out(broker: BrokerHandle, mut request: Request, next: Ne
         .await
     };
     REQUEST_STATE.scope(state, handled).await
+}
+
+/// Handles another node's request, and lists the served partitions if it asks for them.
+async fn answer_node(broker: &BrokerHandle, request: Request, next: Next) -> Response {
+    if !request.headers().contains_key(SERVED) {
+        return next.run(request).await;
+    }
+    let (mut response, served) = with_served(broker, next.run(request)).await;
+    write_served(&served, response.headers_mut());
+    response
 }
 
 async fn route(
@@ -152,10 +165,17 @@ async fn route(
         // The body is buffered here, before the route's own limit applies.
         DefaultBodyLimit::max(IMPORT_BYTES_MAX).apply(&mut request);
     }
+    let client = session_in_path(fan_out, &mut request).await;
+    if client.is_some() {
+        request.extensions_mut().insert(WantsServed);
+    }
     let call = Call::new(broker.clone(), targets, request, next).await?;
     Ok(match fan_out {
-        FanOut::Owner => call.find().await,
-        FanOut::Import => find_leader(&broker, &call).await,
+        FanOut::Connection => call.find(Coverage::COMPLETE).await?,
+        FanOut::Owner | FanOut::OwnerOf(_) => {
+            wait_for_leader(&broker, || find_owner(&broker, &call, client.as_deref())).await?
+        }
+        FanOut::Import => wait_for_leader(&broker, || import(&broker, &call)).await?,
         FanOut::Broadcast(merge) => call.broadcast(merge).await,
         FanOut::Sweep(merge) => sweep(&call, merge).await?,
         FanOut::Gather(merge) => call.gather(merge).await,
@@ -168,16 +188,40 @@ async fn route(
     })
 }
 
-/// The response of the node that leads a session's partition. All others answer 404.
-async fn find_leader(broker: &BrokerHandle, call: &Call) -> Response {
-    let mut wait = LeaderWait::new(broker);
-    loop {
-        let response = call.find().await;
-        if response.status() != StatusCode::NOT_FOUND || !wait.pause().await {
-            return response;
-        }
-        REQUEST_STATE.with(|state| state.failed_nodes.borrow_mut().clear());
+/// The client ID of the session that a request is about; `None` if its path names no valid one.
+///
+/// It lacks a tenant's prefix, on which the partition does not depend.
+async fn session_in_path(fan_out: FanOut, request: &mut Request) -> Option<String> {
+    let (name, session_of): (_, fn(&str) -> Option<String>) = if let FanOut::OwnerOf(it) = fan_out {
+        ("id", it)
+    } else if matches!(fan_out, FanOut::Owner) {
+        ("clientid", |client| Some(client.to_owned()))
+    } else {
+        return None;
+    };
+    let parameters = request.extract_parts::<RawPathParams>().await.ok()?;
+    let (_, value) = parameters.iter().find(|(key, _)| *key == name)?;
+    session_of(unescape(value))
+}
+
+/// One attempt to reach the node that has a session. The response names only the nodes that fail in the last attempt.
+async fn find_owner(
+    broker: &BrokerHandle,
+    call: &Call,
+    client: Option<&str>,
+) -> Result<Response, Problem> {
+    REQUEST_STATE.with(|state| state.failed_nodes.borrow_mut().clear());
+    let coverage = client.map_or(Coverage::COMPLETE, |it| Coverage::new(broker, Some(it)));
+    call.find(coverage).await
+}
+
+/// One attempt to import a session. The leader never answers 404, so that is not final from any node.
+async fn import(broker: &BrokerHandle, call: &Call) -> Result<Response, Problem> {
+    let response = find_owner(broker, call, None).await?;
+    if response.status() == StatusCode::NOT_FOUND {
+        return Err(no_leader());
     }
+    Ok(response)
 }
 
 /// A broadcast that must reach every running node. The others have taken over what a stopped one held.

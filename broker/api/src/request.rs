@@ -15,6 +15,7 @@ pub use self::error::ErrorCode;
 pub(crate) use self::error::{Problem, run_blocking};
 pub(crate) use self::extract::{
     BASE, Body, IDEMPOTENCY_KEY, IMPORT_BYTES_MAX, Parameters, PathParams, PatternBody, body_error,
+    unescape,
 };
 pub use self::extract::{CONFIRM, OPEN_ACCESS};
 pub(crate) use self::log_files::{LogFiles, remove};

@@ -5,9 +5,11 @@ use axum::extract::Request;
 use axum::http::{Method, StatusCode, header};
 use broker_control::BrokerHandle;
 use futures_util::future::join_all;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::call::{FAN_OUT_TIMEOUT, NodeResponse, Target};
+use super::coverage::{Certainty, Coverage, WantsServed};
+use super::leader_wait::wait_for_leader;
 use crate::auth::{Caller, Role};
 use crate::request::{BASE, ErrorCode, Problem};
 
@@ -17,53 +19,72 @@ pub(crate) fn encoded(text: &str) -> String {
     parts.concat()
 }
 
-/// The answers of the other nodes for a `path` below `/api/v5`, and an error if one has not answered.
+/// The other nodes' answers to a `GET` of a `path` below `/api/v5`, which are added to `coverage`.
 pub(crate) async fn ask_others(
     broker: &BrokerHandle,
-    method: &Method,
     path: &str,
+    coverage: &mut Coverage,
+) -> Vec<Result<Value, Problem>> {
+    let answers = ask_each(broker, (&Method::GET, path), &Value::Null, coverage).await;
+    for answer in &answers {
+        coverage.add(answer.served.as_ref());
+    }
+    answers.into_iter().map(result_of).collect()
+}
+
+/// The answer of the node that has a client's session, for which it waits; `None` if that is a final 404.
+///
+/// `local` is this node's handler for the request, which must be idempotent.
+pub(crate) async fn ask_owner<F: Future<Output = Result<Value, Problem>>>(
+    broker: &BrokerHandle,
+    client: &str,
+    local: impl Fn() -> F,
+    request: (&Method, &str),
     body: &Value,
-) -> (Vec<Result<Value, Problem>>, Option<Problem>) {
+) -> Result<Option<Value>, Problem> {
+    let attempt = || async {
+        let mut coverage = Coverage::new(broker, Some(client));
+        let local = match coverage.search_locally(broker, local()).await {
+            Err(problem) if !Certainty::of(problem.status).is_conclusive() => NodeResponse {
+                status: problem.status,
+                json: json!(problem),
+                served: None,
+            },
+            conclusive => return conclusive.map(Some),
+        };
+        let others = ask_each(broker, request, body, &mut coverage).await;
+        let chosen = coverage.choose(local, others)?;
+        let is_found = chosen.status != StatusCode::NOT_FOUND;
+        is_found.then(|| result_of(chosen)).transpose()
+    };
+    wait_for_leader(broker, attempt).await
+}
+
+fn result_of(answer: NodeResponse) -> Result<Value, Problem> {
+    if answer.status.is_success() {
+        return Ok(answer.json);
+    }
+    let mut codes = ErrorCode::ALL.iter().copied();
+    let code = codes.find(|code| answer.json["code"] == code.name());
+    let code = code.unwrap_or(ErrorCode::ServiceUnavailable);
+    Err(Problem::new(code, answer.reason()))
+}
+
+/// The responses of the other nodes that answer. The failures are added to `coverage`.
+async fn ask_each(
+    broker: &BrokerHandle,
+    request: (&Method, &str),
+    body: &Value,
+    coverage: &mut Coverage,
+) -> Vec<NodeResponse> {
     let targets = Target::all(broker);
     let asked = targets[1..]
         .iter()
-        .map(|target| ask(broker, target, (method, path), body));
-    let (mut answers, mut failure) = (Vec::new(), None);
-    for answer in join_all(asked).await {
-        match answer {
-            Ok(answer) if answer.status.is_success() => answers.push(Ok(answer.json)),
-            Ok(answer) => {
-                let mut codes = ErrorCode::ALL.iter().copied();
-                let code = codes.find(|code| answer.json["code"] == code.name());
-                let code = code.unwrap_or(ErrorCode::ServiceUnavailable);
-                answers.push(Err(Problem::new(code, answer.reason())));
-            }
-            Err(reason) => failure = Some(Problem::unavailable(format!("another node: {reason}"))),
-        }
-    }
-    (answers, failure)
-}
-
-/// The `local` answer unless it is 404, or else that of another node, preferring a success; `None` if all nodes answer 404.
-pub(crate) async fn ask_owner(
-    broker: &BrokerHandle,
-    local: Result<Value, Problem>,
-    method: &Method,
-    path: &str,
-    body: &Value,
-) -> Result<Option<Value>, Problem> {
-    let is_owner =
-        |it: &Result<Value, Problem>| !matches!(it, Err(it) if it.status == StatusCode::NOT_FOUND);
-    if is_owner(&local) {
-        return local.map(Some);
-    }
-    let (answers, failure) = ask_others(broker, method, path, body).await;
-    // A node that is stopping or overloaded fails even if it is not the owner.
-    let found = answers
-        .into_iter()
-        .filter(is_owner)
-        .min_by_key(Result::is_err);
-    found.or_else(|| failure.map(Err)).transpose()
+        .map(|target| ask(broker, target, request, body));
+    let answers = join_all(asked).await.into_iter();
+    answers
+        .filter_map(|it| it.map_err(|reason| coverage.add_failure(reason)).ok())
+        .collect()
 }
 
 async fn ask(
@@ -76,6 +97,7 @@ async fn ask(
         .method(method)
         .uri(format!("{BASE}{path}"))
         .header(header::CONTENT_TYPE, "application/json")
+        .extension(WantsServed)
         .body(Body::from(body.to_string()))
         .map_err(|error| error.to_string())?;
     let caller = Caller::user("skein", Role::Administrator, Caller::PREAUTHENTICATED);

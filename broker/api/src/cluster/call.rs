@@ -1,6 +1,7 @@
 //! Sending one request to several nodes.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::{FromRequest as _, Request};
@@ -15,6 +16,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
+use super::coverage::{Certainty, Coverage, SERVED, WantsServed, read_served};
 use super::merge::Merge;
 use super::{escape_non_ascii, report};
 use crate::auth::{Caller, Scope};
@@ -235,6 +237,9 @@ impl Target {
         };
         let (mut parts, body) = request.into_parts();
         write_caller(caller, &mut parts.headers)?;
+        if parts.extensions.get::<WantsServed>().is_some() {
+            parts.headers.insert(SERVED, HeaderValue::from_static("?"));
+        }
         parts.version = axum::http::Version::HTTP_11;
         let response = timeout(
             time,
@@ -259,11 +264,13 @@ pub(super) struct NodeResponse {
     pub(super) status: StatusCode,
     /// Null if there is no body.
     pub(super) json: Value,
+    /// The partitions that the node has served meanwhile, if it has listed them.
+    pub(super) served: Option<BTreeSet<u16>>,
 }
 
 impl NodeResponse {
     pub(super) async fn read(response: Response) -> Result<Self, String> {
-        let status = response.status();
+        let (status, served) = (response.status(), read_served(response.headers()));
         let bytes = timeout(
             FAN_OUT_TIMEOUT,
             to_bytes(response.into_body(), RESPONSE_BYTES_MAX),
@@ -273,7 +280,11 @@ impl NodeResponse {
             .map_err(|_| timed_out())?
             .map_err(|error| error.to_string())?;
         let json = serde_json::from_slice(&bytes).unwrap_or_default();
-        Ok(Self { status, json })
+        Ok(Self {
+            status,
+            json,
+            served,
+        })
     }
 
     /// The error message, or else the status.
@@ -373,17 +384,18 @@ impl Call {
         successes
     }
 
-    /// The response of the node that has the resource, or else the local 404.
-    pub(super) async fn find(&self) -> Response {
-        let local = self.local().await;
-        if local.status() != StatusCode::NOT_FOUND {
-            return local;
+    /// The response of the node that has the resource, as [`Coverage::choose`] selects it.
+    pub(super) async fn find(&self, mut coverage: Coverage) -> Result<Response, Problem> {
+        let local = coverage.search_locally(&self.broker, self.local()).await;
+        if Certainty::of(local.status()).is_conclusive() {
+            return Ok(local);
         }
+        let local = NodeResponse::read(local).await;
+        let local = local.map_err(Problem::unavailable)?;
         let others = &self.targets[1..];
         let answers = join_all(others.iter().map(|target| self.fetch(target, &self.query))).await;
-        let mut answers = answers.into_iter().flatten();
-        let found = answers.find(|answer| answer.status != StatusCode::NOT_FOUND);
-        found.map_or(local, NodeResponse::into_response)
+        let chosen = coverage.choose(local, answers.into_iter().flatten());
+        chosen.map(NodeResponse::into_response)
     }
 
     /// Applies a change on every node, unless the local node rejects it. A 404 does not count as a failure.

@@ -12,9 +12,13 @@ pub(crate) enum FanOut {
     NamedInPath,
     /// The same, but this node answers for one that is down.
     NamedInPathIfUp,
-    /// To the node that has the client.
+    /// To the node that has the client's connection. The request is never repeated.
+    Connection,
+    /// To the node that has the session of the path's `clientid`. The request is repeated until its partition has a leader.
     Owner,
-    /// To the leader of the client's partition, which is waited for, with a body of up to `IMPORT_BYTES_MAX`.
+    /// The same, for the session that a function derives from the path's `id`, if that is valid.
+    OwnerOf(fn(&str) -> Option<String>),
+    /// Like `Owner`, but the leader creates the session, and the body has up to `IMPORT_BYTES_MAX`.
     Import,
     /// A change to node-local state, sent to all nodes.
     Broadcast(Merge),

@@ -116,7 +116,12 @@ fn for_other_method((own, declaration): &(Method, Declaration), method: &Method)
 fn other_fan_out((own, declaration): &(Method, Declaration), method: &Method) -> Option<FanOut> {
     let is_shared = match declaration.cluster {
         FanOut::Local | FanOut::ByQuery(_) => false,
-        FanOut::NamedInPath | FanOut::NamedInPathIfUp | FanOut::Owner | FanOut::Import => true,
+        FanOut::NamedInPath
+        | FanOut::NamedInPathIfUp
+        | FanOut::Connection
+        | FanOut::Owner
+        | FanOut::OwnerOf(_)
+        | FanOut::Import => true,
         FanOut::Broadcast(_)
         | FanOut::Sweep(_)
         | FanOut::Gather(_)

@@ -73,7 +73,7 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathPar
 }
 
 /// Removes one [`DOT_ESCAPE`] from a name that is `.` or `..` after any number of them.
-fn unescape(name: &str) -> &str {
+pub(crate) fn unescape(name: &str) -> &str {
     let rest = name.strip_prefix(DOT_ESCAPE);
     rest.filter(|rest| matches!(rest.trim_start_matches(DOT_ESCAPE), "." | ".."))
         .unwrap_or(name)

@@ -181,7 +181,7 @@ def leader(nodes, client_id):
         try:
             return json.loads(nodes[0].get(f"/api/v5/clients/{quote(client_id, safe='')}"))["node"]
         except urllib.error.HTTPError as error:
-            assert error.code == 404, error
+            assert error.code in (404, 503), error
             return None
 
     name = until(lookup, f"{client_id} has a session")

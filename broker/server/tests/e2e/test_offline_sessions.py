@@ -203,3 +203,44 @@ def test_imports_wait_for_their_leaders(start: Callable[..., Broker], tmp_path: 
     assert results <= {("created", 1, 0), ("updated", 0, 0)}
     for name in names:
         assert ok(nodes[1], "GET", f"/clients/{name}")["mqueue_len"] == 1
+
+
+def test_sessions_are_found_during_a_failover(start: Callable[..., Broker], tmp_path: Path, idle: Broker) -> None:
+    # A request that waited for this long would time out.
+    nodes = replicated.form(start, tmp_path, idle, {"cluster.session_wait": "10m"})
+    requests = [
+        ("GET", "", None),
+        ("GET", "/subscriptions", None),
+        ("GET", "/mqueue_messages", None),
+        ("POST", "/subscribe", {"topic": "more", "qos": 1}),
+        ("DELETE", "", None),
+    ]
+    names = [replicated.client_led_by(nodes, nodes[2], f"c{number}") for number in range(len(requests))]
+    for name in names:
+        store(nodes[0], name, "a")
+    replicated.wait_until_replicated(nodes)
+    replicated.lose(nodes[2])
+
+    def status(name: str, request: tuple[str, str, object]) -> int:
+        method, path, body = request
+        return call(nodes[0], method, f"/clients/{name}{path}", body)[0]
+
+    unknown = [f"unknown{number}" for number in range(len(requests))]
+    with ThreadPoolExecutor(2 * len(requests)) as pool:
+        statuses = list(pool.map(status, names + unknown, requests * 2))
+    assert statuses == [200] * len(names) + [404] * len(unknown)
+
+
+def test_a_session_without_a_leader_is_unavailable(start: Callable[..., Broker], tmp_path: Path, idle: Broker) -> None:
+    alone, *others = nodes = replicated.form(start, tmp_path, idle, {"cluster.session_wait": "3s"})
+    name = replicated.client_led_by(nodes, others[0])
+    store(alone, name)
+    # Both at once, so that no majority is left to choose another leader.
+    for node in others:
+        node.process.kill()
+    for node in others:
+        replicated.lose(node)
+    requests = [("GET", f"/clients/{name}"), ("DELETE", f"/clients/{name}")]
+    requests.append(("PUT", f"/clients/{name}/session", session(name)))
+    with ThreadPoolExecutor(len(requests)) as pool:
+        assert list(pool.map(lambda request: call(alone, *request)[0], requests)) == [503] * len(requests)

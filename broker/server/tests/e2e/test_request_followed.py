@@ -11,7 +11,7 @@ import pytest
 import wire
 from bridges import call, ok
 from broker import Broker, until
-from replicated import PERSISTENT, connect, form, leader, lose, store_session, wait_until_replicated
+from replicated import PERSISTENT, client_led_by, connect, form, leader, lose, store_session, wait_until_replicated
 
 pytestmark = pytest.mark.skein
 
@@ -236,6 +236,31 @@ def test_commands_wait_for_the_leaders_of_their_session_and_device(
     for command in commands:
         becomes(asked, command, "queued")
     assert ok(asked, "GET", "/clients/d")["mqueue_len"] == len(payloads)
+
+
+def test_commands_are_found_during_a_failover(start: Callable[..., Broker], tmp_path: Path, idle: Broker) -> None:
+    # A request that waited for this long would time out.
+    nodes = form(start, tmp_path, idle, {"cluster.session_wait": "10m"})
+    sleep(nodes[0])
+    home = leader(nodes, "d")
+    asked = next(node for node in nodes if node is not home)
+    # It must not be taken for the device while no node has that.
+    sleep(asked, ("devices/d/#", 1), client=client_led_by(nodes, asked))
+    commands = [send(asked, str(number)) for number in range(24)]
+    wait_until_replicated(nodes)
+    lose(home)
+    with ThreadPoolExecutor(len(commands) + 1) as pool:
+        sent = pool.submit(send, asked, "new")
+        shown = pool.map(lambda it: ok(asked, "GET", f"/request/{it}")["state"], commands[:12])
+        withdrawn = pool.map(lambda it: call(asked, "DELETE", f"/request/{it}"), commands[12:])
+    assert list(shown) == ["queued"] * 12
+    assert list(withdrawn) == [(200, None)] * 12
+    becomes(asked, sent.result(), "queued")
+    for method in "GET", "DELETE":
+        assert [call(asked, method, f"/request/{it}")[0] for it in ("x", "ab")] == [404, 404]
+    for fields in {}, {"clientid": "d"}:
+        request = {"topic": "nobody", "payload": "open", "wait": False} | fields
+        assert call(asked, "POST", "/request", request)[1]["code"] == "NO_SUBSCRIBERS"
 
 
 def test_a_command_that_a_limit_refuses_names_the_cause(start: Callable[..., Broker]) -> None:

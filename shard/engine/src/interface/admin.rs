@@ -117,6 +117,8 @@ pub enum AdminQuery {
     ReadStore(Read),
     /// Retained messages of the topics that the shard owns. Answered with [`AdminReply::Retained`].
     Retained(RetainedQuery),
+    /// List the partitions that the shard leads and has loaded. Answered with [`AdminReply::ServedPartitions`].
+    ServedPartitions,
     /// List the clients whose messages have waited at least this long. Answered with
     /// [`AdminReply::Slow`].
     Slow(PageRequest<Duration>),
@@ -207,6 +209,8 @@ pub enum AdminReply {
     Revoked(Option<u32>),
     /// A page of matching retained messages.
     Retained(RetainedPage),
+    /// Their numbers; none on a standalone broker.
+    ServedPartitions(Vec<u16>),
     /// A page of matching clients.
     Slow(ListPage<SlowView>),
     /// The store's answer, and the clock for its times. [`Answer::Unreadable`] also if the store is absent or busy.

@@ -1,6 +1,7 @@
 //! The cluster as one broker: requests to other nodes, and the configuration's history and Raft
 //! group.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -8,7 +9,10 @@ use axum::body::Body;
 use broker_config::Scope;
 use broker_consensus::State;
 use cluster_link::NodeId;
+use futures_util::future::join_all;
 use hyper::{Request, Response};
+use shard_engine::{AdminQuery, AdminReply};
+use shard_replication::PartitionId;
 
 use super::BrokerHandle;
 use crate::admin::configuration::{NodeHistory, read_changes};
@@ -33,6 +37,32 @@ impl BrokerHandle {
     #[must_use]
     pub fn live_nodes(&self) -> Option<(String, Vec<NodeId>)> {
         self.0.cluster.get()?.live_nodes()
+    }
+
+    /// The partition of a client's session, or all partitions for `None`. A standalone broker has none, and a node without a
+    /// partition map returns `None`.
+    #[must_use]
+    pub fn partitions_of(&self, client: Option<&str>) -> Option<BTreeSet<u16>> {
+        let Some(cluster) = self.cluster().filter(|it| !it.has_left) else {
+            return Some(BTreeSet::new());
+        };
+        let count = u16::try_from(cluster.partitions?.count).ok()?;
+        Some(match client {
+            Some(client) => BTreeSet::from([PartitionId::of(client, count).0]),
+            None => (0..count).collect(),
+        })
+    }
+
+    /// The partitions that this node leads and has loaded, without those of a shard that does not answer in time.
+    pub async fn served_partitions(&self) -> BTreeSet<u16> {
+        let query = |shard| self.query_shard(shard, AdminQuery::ServedPartitions);
+        let mut served = BTreeSet::new();
+        for reply in join_all(self.shards().map(query)).await {
+            if let Some(AdminReply::ServedPartitions(partitions)) = reply {
+                served.extend(partitions);
+            }
+        }
+        served
     }
 
     /// The history of the cluster's configuration, or of this node's own values if it is standalone or `is_node_only` is set.

@@ -162,6 +162,7 @@ impl Engine {
             AdminQuery::Publish(all) => return self.publish_requests(request_id, &all, now, out),
             AdminQuery::ReadStore(read) => return self.start_admin_read(request_id, read),
             AdminQuery::Retained(query) => AdminReply::Retained(handler.list_retained(query, now)),
+            AdminQuery::ServedPartitions => self.served_partitions(),
             AdminQuery::Slow(request) => AdminReply::Slow(handler.list_slow(&request, now)),
             AdminQuery::Stream(name, query) => {
                 let refusal = self.with_streams(out, |it| it.query(request_id, name, query))?;
@@ -182,11 +183,19 @@ impl Engine {
                 AdminReply::RemoteInterest(handler.remote_interest(&it))
             }
             AdminQuery::HasInterest(texts) => AdminReply::HasInterest(handler.has_interest(&texts)),
-            AdminQuery::Diagnostics(client) => {
-                let recent = self.clients.diagnostics.recent_mut();
-                AdminReply::Diagnostics(recent.of(&client, self.info.clock))
-            }
+            AdminQuery::Diagnostics(client) => self.list_diagnostics(&client),
         })
+    }
+
+    fn list_diagnostics(&mut self, client: &str) -> AdminReply {
+        let recent = self.clients.diagnostics.recent_mut();
+        AdminReply::Diagnostics(recent.of(client, self.info.clock))
+    }
+
+    fn served_partitions(&self) -> AdminReply {
+        let all = 0..self.cluster.partitions().unwrap_or(0);
+        let served = all.filter(|it| self.cluster.serves_partition(Some(*it)));
+        AdminReply::ServedPartitions(served.collect())
     }
 
     /// Invalidates the cached decisions of one client or of all, and rechecks them. Returns false for an unknown client.

@@ -23,7 +23,7 @@ use wire_mqtt::{Publish, PublishProperties};
 
 use super::{ReplyMatcher, RequestMessage, check_scope, expiry_s, parse_topic};
 use crate::auth::Namespace;
-use crate::cluster::{LeaderWait, ask_others, ask_owner, encoded};
+use crate::cluster::{Coverage, ask_others, ask_owner, encoded, no_leader, wait_for_leader};
 use crate::request::{
     Body, ErrorCode, PageSpec, PathParams, Problem, Subjects, apply_on_owner, gather, time,
 };
@@ -219,7 +219,7 @@ async fn make_room(broker: &BrokerHandle, namespace: &Namespace) -> Result<(), P
     let mut serials = Vec::new();
     for view in views {
         let id = view.client.as_str().strip_prefix(prefix.as_str());
-        serials.extend(id.and_then(|it| u64::from_str_radix(it, 16).ok()));
+        serials.extend(id.and_then(serial_of));
     }
     // Each command counts twice, also the new one: for its session, and for one that stays free.
     let mut needed = sessions + serials.len() as u64 + 2;
@@ -227,7 +227,6 @@ async fn make_room(broker: &BrokerHandle, namespace: &Namespace) -> Result<(), P
         if needed <= limit {
             break;
         }
-        let serial = Serial::new(serial);
         let Ok((command, is_expired)) = read_session(broker, namespace, serial).await else {
             continue;
         };
@@ -246,6 +245,8 @@ async fn make_room(broker: &BrokerHandle, namespace: &Namespace) -> Result<(), P
 }
 
 /// The persistent session that gets the command: the named one, or else the only one, preferring those without a wildcard.
+///
+/// Without the leaders' answers it fails with 503, unless it has found a session that no other would be preferred to.
 async fn find_device(
     broker: &BrokerHandle,
     namespace: &Namespace,
@@ -259,10 +260,12 @@ async fn find_device(
         client: client.as_deref().map(Into::into),
         ..SubscriptionFilter::default()
     };
-    let (own, _) = subscriptions::read(broker, PageSpec::new(None, None, None)?, filter).await?;
+    let mut coverage = Coverage::new(broker, client.as_deref());
+    let own = subscriptions::read(broker, PageSpec::new(None, None, None)?, filter);
+    let (own, _) = coverage.search_locally(broker, own).await?;
     let named = client.map_or_else(String::new, |it| format!("&clientid={}", encoded(&it)));
     let path = format!("/subscriptions?match_topic={}{named}", encoded(&topic));
-    let (mut pages, failure) = ask_others(broker, &Method::GET, &path, &Value::Null).await;
+    let mut pages = ask_others(broker, &path, &mut coverage).await;
     pages.push(Ok(json!({"data": own})));
     let (mut exact, mut others) = (BTreeSet::new(), BTreeSet::new());
     for page in pages {
@@ -283,6 +286,9 @@ async fn find_device(
             }
         }
     }
+    if exact.is_empty() {
+        coverage.check()?;
+    }
     let mut found = if exact.is_empty() { others } else { exact };
     let topic = &request.topic;
     match found.pop_first() {
@@ -290,52 +296,37 @@ async fn find_device(
         Some(_) => Err(Problem::bad_request(format!(
             "several clients are subscribed to `{topic}`: name the device in `clientid`"
         ))),
-        None => Err(failure.unwrap_or_else(|| {
-            let message = format!("no client with a persistent session, or not the one in `clientid`, is subscribed to `{topic}` with QoS 1 or 2");
-            Problem::new(ErrorCode::NoSubscribers, message)
-        })),
-    }
-}
-
-/// Repeats an idempotent step while it fails with 503, as it does until a partition's next leader has loaded it.
-async fn wait_for_leader<T, F: Future<Output = Result<T, Problem>>>(
-    broker: &BrokerHandle,
-    step: impl Fn() -> F,
-) -> Result<T, Problem> {
-    let mut wait = LeaderWait::new(broker);
-    loop {
-        let outcome = step().await;
-        let is_unavailable = outcome
-            .as_ref()
-            .is_err_and(|it| it.status == StatusCode::SERVICE_UNAVAILABLE);
-        if !is_unavailable || !wait.pause().await {
-            return outcome;
+        None => {
+            let message = format!(
+                "no client with a persistent session, or not the one in `clientid`, is subscribed to `{topic}` with QoS 1 or 2"
+            );
+            Err(Problem::new(ErrorCode::NoSubscribers, message))
         }
     }
 }
 
 /// Creates an offline session on the node that leads its partition.
 async fn create_session(context: &Context, client: &str, session: &Value) -> Result<(), Problem> {
-    let import = || import_on_leader(context, client, session);
-    check_imported(&wait_for_leader(&context.broker, import).await?)
-}
-
-/// One attempt to import a session. It may be repeated after any failure.
-async fn import_on_leader(
-    context: &Context,
-    client: &str,
-    session: &Value,
-) -> Result<Value, Problem> {
+    let local = || async {
+        let body = serde_json::from_value(session.clone());
+        let body = Body(body.map_err(|error| Problem::bad_request(error.to_string()))?);
+        let (locks, client) = (
+            Extension(ImportLocks::default()),
+            PathParams(client.to_owned()),
+        );
+        let Json(imported) = import_session(context.clone(), locks, client, body).await?;
+        Ok(json!(imported))
+    };
     let path = format!("/clients/{}/session", encoded(client));
-    let body = serde_json::from_value(session.clone());
-    let body = Body(body.map_err(|error| Problem::bad_request(error.to_string()))?);
-    let locks = Extension(ImportLocks::default());
-    let local = import_session(context.clone(), locks, PathParams(client.to_owned()), body).await;
-    let local = local.map(|Json(imported)| json!(imported));
-    let imported = ask_owner(&context.broker, local, &Method::PUT, &path, session).await?;
-    imported.ok_or_else(|| {
-        Problem::unavailable("the session's partition has no reachable leader; repeat the request")
-    })
+    let imported = ask_owner(
+        &context.broker,
+        client,
+        local,
+        (&Method::PUT, &path),
+        session,
+    )
+    .await?;
+    check_imported(&imported.ok_or_else(no_leader)?)
 }
 
 /// Checks that a command's session is complete. It is `updated` if an earlier attempt has created it.
@@ -360,8 +351,17 @@ fn id_of(serial: Serial) -> String {
     format!("{:032X}", PublisherId::BROKER.message_id(serial.value()))
 }
 
+fn serial_of(id: &str) -> Option<Serial> {
+    u64::from_str_radix(id, 16).ok().map(Serial::new)
+}
+
+/// The client ID of a command's session within its namespace.
+fn own_session_of(serial: Serial) -> String {
+    format!("{SESSION_PREFIX}{}", id_of(serial))
+}
+
 fn session_of(namespace: &Namespace, serial: Serial) -> String {
-    namespace.client_id(&format!("{SESSION_PREFIX}{}", id_of(serial)))
+    namespace.client_id(&own_session_of(serial))
 }
 
 fn no_command() -> Problem {
@@ -444,18 +444,19 @@ async fn follow(
     namespace: &Namespace,
     id: &str,
 ) -> Result<FollowedCommand, Problem> {
-    let serial = u64::from_str_radix(id, 16).map_err(|_| no_command())?;
+    let serial = serial_of(id).ok_or_else(no_command)?;
     let mut pauses = RECEIPT_PAUSES_MS.into_iter();
     loop {
-        let (mut command, is_expired) =
-            read_session(broker, namespace, Serial::new(serial)).await?;
+        let (mut command, is_expired) = read_session(broker, namespace, serial).await?;
         if command.state != CommandState::Queued {
             return Ok(command);
         }
         let (client, path) = place_of(namespace, &command);
-        let local = queue::state_of(broker, &client, &command.id).await;
-        let local = local.map(|state| json!({"state": state}));
-        let answer = ask_owner(broker, local, &Method::GET, &path, &Value::Null).await?;
+        let local = || async {
+            let state = queue::state_of(broker, &client, &command.id).await?;
+            Ok(json!({"state": state}))
+        };
+        let answer = ask_owner(broker, &client, local, (&Method::GET, &path), &Value::Null).await?;
         let state = answer.and_then(|it| QueueState::deserialize(&it["state"]).ok());
         command.state = match state {
             Some(QueueState::Queued) => CommandState::Queued,
@@ -474,7 +475,7 @@ async fn follow(
     }
 }
 
-declare!(show_command: access = Administrator, scope = Publish, cluster = Owner, admits_tenants = true);
+declare!(show_command: access = Administrator, scope = Publish, cluster = OwnerOf(|id| serial_of(id).map(own_session_of)), admits_tenants = true);
 /// Show the state of a command that was sent with `expiry` or `wait: false`, and its reply
 ///
 /// The state is kept for a day after the expiry. A key with scopes needs `connections` as well as `publish`.
@@ -488,7 +489,7 @@ pub(crate) async fn show_command(
     follow(&context.broker, &namespace, &id).await.map(Json)
 }
 
-declare!(withdraw_command: access = Administrator, scope = Publish, cluster = Owner, audited = Commands, admits_tenants = true);
+declare!(withdraw_command: access = Administrator, scope = Publish, cluster = OwnerOf(|id| serial_of(id).map(own_session_of)), audited = Commands, admits_tenants = true);
 /// Withdraw a command from its device's queue
 ///
 /// The error is `NOT_QUEUED` unless the command is queued or already withdrawn. A key with scopes needs `connections` as well as `publish`.
@@ -503,9 +504,12 @@ pub(crate) async fn withdraw_command(
     let mut command = follow(broker, &namespace, &id).await?;
     if command.state == CommandState::Queued {
         let (client, path) = place_of(&namespace, &command);
-        let local = queue::withdraw(broker, &client, &command.id).await;
-        let local = local.map(|()| Value::Null);
-        let answer = ask_owner(broker, local, &Method::DELETE, &path, &Value::Null).await?;
+        let local = || async {
+            queue::withdraw(broker, &client, &command.id).await?;
+            Ok(Value::Null)
+        };
+        let request = (&Method::DELETE, path.as_str());
+        let answer = ask_owner(broker, &client, local, request, &Value::Null).await?;
         if answer.is_some() {
             // Reading a withdrawn command ends its subscription to a shared response topic.
             let _outcome = follow(broker, &namespace, &id).await;
