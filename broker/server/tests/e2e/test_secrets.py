@@ -14,7 +14,7 @@ import plugins
 import transports
 from backends import Http
 from bridges import alarms, call, ok
-from broker import HOST, free_port, until
+from broker import HOST, Broker, free_port, until
 from test_accounts import PASSWORD, login, request
 from test_accounts import call as call_with_token
 from test_api import api, run
@@ -180,13 +180,22 @@ def test_no_command_shows_a_secret(broker, closed):
     assert SENT in said and [secret for secret in (SECRET, *key_lines()) if secret in said] == []
 
 
+def stored_value(broker: Broker, key: str) -> str:
+    """The value of a key in `changes.json`, after the appended records."""
+    text = (broker.folder / "data/changes.json").read_text()
+    changes, end = json.JSONDecoder().raw_decode(text)
+    for record in text[end:].split("\n")[1:-1]:
+        changes |= json.loads(record)
+    return changes[key]["value"]
+
+
 def test_masked_values_that_are_written_back_destroy_no_secret(broker, closed, server):
     broker.expect_log("bridge_down|backend_down|monitoring_down|exhook")
     settings = settings_with_secrets(closed)
     ok(broker, "PUT", "/configs", settings)
 
     def stored(key):
-        return json.loads(json.loads((broker.folder / "data/changes.json").read_text())[key]["value"])
+        return json.loads(stored_value(broker, key))
 
     routes = {f"/connectors/{kind}:c": f"connectors.{kind}.c" for kind in connectors_with_secrets(closed)}
     routes |= {"/actions/http:c": "actions.http.c", "/authorization/sources/http": "authorization.sources"}
@@ -218,7 +227,7 @@ def test_every_section_can_be_written_back_as_it_was_read(broker, closed):
     assert ok(broker, "GET", "/configs/rule_engine")["rules"]["r"] == rule
 
     def check(key, former):
-        stored = json.loads((broker.folder / "data/changes.json").read_text())[key]["value"]
+        stored = stored_value(broker, key)
         for secret in SECRET, *key_lines():
             assert stored.count(secret) == json.dumps(former).count(secret), key
         assert "******" not in stored and values() == before, key
