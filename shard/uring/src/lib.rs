@@ -62,5 +62,6 @@ pub use slice::{
     Slice, allow_preemption, run_as_batch, run_at_low_priority, take_short_slices, thread_cpu_time,
 };
 pub use slots::SocketKey;
+pub use socket_option::tcp_acknowledged;
 pub use tunnel::open_tunnel;
 pub use waker::Waker;

@@ -39,6 +39,14 @@ pub(crate) fn limit_unsent(socket: BorrowedFd<'_>, bytes: Option<i32>) {
     );
 }
 
+/// The bytes that the peer of a TCP socket has acknowledged, and whether those are all that were written.
+#[must_use]
+pub fn tcp_acknowledged(socket: BorrowedFd<'_>) -> Option<(u64, bool)> {
+    let info = tcp_info(socket)?;
+    let is_all = info.tcpi_unacked == 0 && info.tcpi_notsent_bytes == 0;
+    Some((info.tcpi_bytes_acked, is_all))
+}
+
 /// Reads `TCP_INFO`; `None` for another kind of socket.
 pub(crate) fn tcp_info(socket: BorrowedFd<'_>) -> Option<libc::tcp_info> {
     // SAFETY: the struct consists of integers, for which zero is valid.
