@@ -20,6 +20,7 @@ use shard_rules::Output;
 use tokio::sync::watch;
 use utoipa::ToSchema;
 
+use crate::runtime::timed_out;
 use crate::{Entry, Error, Placement, SourceMessage};
 
 /// The settings of a connector, or the `parameters` of an action or a source.
@@ -133,6 +134,17 @@ pub trait Action: Sized + Send + Sync + 'static {
         items: &[Self::Item],
     ) -> Result<(), Failure>;
 
+    /// [`Action::send`] with the request's time limit. A kind that can observe its progress may apply the limit to that instead.
+    async fn send_within(
+        &self,
+        connection: &Connection<Self::Connector>,
+        items: &[Self::Item],
+        limit: Duration,
+    ) -> Result<(), Failure> {
+        let result = tokio::time::timeout(limit, self.send(connection, items)).await;
+        result.unwrap_or_else(|_| Err(Failure::Retry(timed_out(limit))))
+    }
+
     /// Checks the action's own target, such as a table. This only sets the action's status.
     async fn check(&self, _connection: &Connection<Self::Connector>) -> Result<(), String> {
         Ok(())
@@ -179,7 +191,9 @@ pub enum Failure {
     Retry(String),
     /// Like `Retry`, but the target has said how long to wait. It is never held against an item.
     Throttled(String, Duration),
-    /// Like `Retry`, but the target is known to take nothing at all. So the batch is not halved.
+    /// Like `Retry`, but the target or the connection is known to take nothing at all.
+    ///
+    /// The batch is not halved, and it is never held against an item.
     Unavailable(String),
     /// The part of the target that the item goes to, such as a partition, takes nothing for now.
     ///
@@ -210,7 +224,9 @@ impl Failure {
         match self {
             Self::Retry(_) | Self::Unavailable(_) => true,
             Self::Rejected(_) | Self::Throttled(..) | Self::Delayed(_) => false,
-            Self::Each(results) => results.iter().any(|it| matches!(it, Err(Self::Retry(_)))),
+            Self::Each(results) => results
+                .iter()
+                .any(|it| it.as_ref().is_err_and(Self::is_transient)),
         }
     }
 }

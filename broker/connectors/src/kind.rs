@@ -3,9 +3,11 @@
 use core::any::Any;
 use core::convert::Infallible;
 use core::marker::PhantomData;
+use core::time::Duration;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use serde_json::Value;
 use shard_rules::Output;
 
@@ -144,7 +146,12 @@ pub(crate) trait AnyAction: Send + Sync {
     fn no_items(&self) -> Box<AnyItems>;
     fn push(&self, items: &mut AnyItems, output: &Output<'_>, entry: &Entry) -> Result<(), String>;
     fn parts(&self, items: &AnyItems, bytes_max: usize) -> Option<Vec<usize>>;
-    async fn request(&self, connection: &AnyConnection, items: &AnyItems) -> Result<(), Failure>;
+    fn request<'a>(
+        &'a self,
+        connection: &'a AnyConnection,
+        items: &'a AnyItems,
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<(), Failure>>;
     async fn health(&self, connection: &AnyConnection) -> Result<(), String>;
 }
 
@@ -169,9 +176,14 @@ impl<A: Action> AnyAction for A {
         self.split(cast::<Vec<A::Item>>(items), bytes_max)
     }
 
-    async fn request(&self, connection: &AnyConnection, items: &AnyItems) -> Result<(), Failure> {
+    fn request<'a>(
+        &'a self,
+        connection: &'a AnyConnection,
+        items: &'a AnyItems,
+        limit: Duration,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
         let (connection, items) = (cast(&**connection), cast::<Vec<A::Item>>(items));
-        self.send(connection, items).await
+        self.send_within(connection, items, limit)
     }
 
     async fn health(&self, connection: &AnyConnection) -> Result<(), String> {

@@ -9,6 +9,7 @@ mod publisher;
 mod quic_timers;
 mod requests;
 mod session;
+mod stall;
 mod subscriber;
 mod transport;
 
@@ -235,7 +236,7 @@ impl Mqtt {
     fn permanent_ids(&self, identity: &Identity) -> Result<Vec<String>, String> {
         let (settings, node) = (&self.settings, &identity.node);
         if !self.has_exact_ids() {
-            return Ok(vec![self.client_id(&identity.connector, None)]);
+            return Ok(vec![self.slot_id(&identity.connector, identity, 0)]);
         }
         let own = settings
             .static_clientids
@@ -315,6 +316,18 @@ impl Mqtt {
         })
     }
 
+    /// The client ID of a slot of the pool `name`. It is stable, so the broker closes the slot's previous connection, whose
+    /// delayed data would otherwise follow newer messages. It is random in a connectivity test, and while the data directory has no ID.
+    fn slot_id(&self, name: &str, identity: &Identity, slot: usize) -> String {
+        let placement = identity.placement.as_ref();
+        let installation = placement.map(|it| it.borrow().history.id.clone());
+        let suffix = installation.filter(|it| !it.is_empty()).map(|it| {
+            let hash = stable_hash(format!("{it}:{}:{slot}", identity.node).as_bytes());
+            format!("{:012x}", hash & (u64::MAX >> 16))
+        });
+        self.client_id(name, suffix.as_deref())
+    }
+
     /// `prefix:name:suffix`. Without a `suffix` it gets a random one, so that it takes over no other connection.
     fn client_id(&self, name: &str, suffix: Option<&str>) -> String {
         let prefix = self.settings.clientid_prefix.as_deref().unwrap_or("skein");
@@ -367,10 +380,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::Placement;
     use crate::harness::connector;
 
     #[test]
-    fn only_the_client_id_of_a_resumed_session_is_stable() {
+    fn only_a_client_id_with_a_suffix_is_stable() {
         let mqtt: Mqtt = connector(&json!({"server": "h"})).unwrap();
         assert_eq!(mqtt.client_id("in", Some("0a1b")), "skein:in:0a1b");
         assert_ne!(mqtt.client_id("in", None), mqtt.client_id("in", None));
@@ -378,6 +392,30 @@ mod tests {
         let id = |name| old.client_id(name, Some("skein@127.0.0.1"));
         assert_eq!((id("one").len(), id("one")), (23, id("one")));
         assert_ne!(id("one"), id("other"));
+    }
+
+    #[test]
+    fn each_slot_of_each_node_and_installation_has_its_own_stable_client_id() {
+        for protocol in ["v3", "v5"] {
+            let mqtt: Mqtt = connector(&json!({"server": "h", "proto_ver": protocol})).unwrap();
+            let id = |installation: &str, node: &str, name, slot| {
+                let mut placement = Placement::default();
+                placement.history.id = installation.to_owned();
+                let identity = Identity {
+                    node: node.to_owned(),
+                    placement: Some(watch::channel(placement).1),
+                    ..Identity::default()
+                };
+                mqtt.slot_id(name, &identity, slot)
+            };
+            let first = id("site", "n", "cloud", 0);
+            assert_eq!(first, id("site", "n", "cloud", 0));
+            assert_ne!(first, id("other", "n", "cloud", 0));
+            assert_ne!(first, id("site", "other", "cloud", 0));
+            assert_ne!(first, id("site", "n", "other", 0));
+            assert_ne!(first, id("site", "n", "cloud", 1));
+            assert_ne!(id("", "n", "cloud", 0), id("", "n", "cloud", 0));
+        }
     }
 
     #[test]

@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{io, thread};
 
+pub(crate) use backoff::timed_out;
 pub(crate) use lane::now_ms;
 pub use metrics::Metrics;
 use shard_uring::{available_cores, set_affinity};

@@ -10,13 +10,13 @@ use broker_net::describe;
 use bytes::Bytes;
 use tokio::io::{AsyncRead as _, AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _, ReadBuf};
 use tokio::time::Sleep;
-use wire_client::{Acknowledge, Client, Delivery, Event, Settings, State, VerbError};
+use wire_client::{Acknowledge, Client, ClientError, Delivery, Event, Settings, State, VerbError};
 use wire_framing::{Subprotocol, UpgradeRequest, WebSocketClient};
 use wire_message::{Instant, TopicFilter, TopicRef};
 use wire_mqtt::{Connect, Disconnect, PacketId, ReasonCode, UserProperties, Version};
 
-use super::quic_timers::Watchdog;
-use super::transport::{Reader, Transport, Writer};
+use super::stall::{Progress, StallDetector};
+use super::transport::{Meter, Reader, Transport, Writer};
 use crate::SourceMessage;
 use crate::limits::{MQTT_PACKET_BYTES_MAX, MQTT_PENDING_BYTES_MAX};
 use crate::runtime::now_ms;
@@ -69,7 +69,13 @@ pub(super) struct Link {
     pub(super) incoming: VecDeque<Incoming>,
     reader: Reader,
     writer: Writer,
-    watchdog: Option<Watchdog>,
+    meter: Meter,
+    /// Bytes that have been read.
+    received: u64,
+    /// The wait for a PINGRESP. It replaces the client's time limit, which a slow upload ahead of the PINGREQ would exceed.
+    ping: Option<StallDetector>,
+    /// Which time limit has ended the connection.
+    timed_out: Option<String>,
     websocket: Option<WebSocketClient>,
     input: Vec<u8>,
     /// Bytes since the last whole packet. MQTT 3.1.1 cannot announce a maximum packet size.
@@ -78,7 +84,7 @@ pub(super) struct Link {
     packets: Vec<u8>,
     output: Vec<u8>,
     needs_flush: bool,
-    /// Due no later than the client's timeout, which is only ever postponed.
+    /// Due for the next sample of `ping`, or else no later than the client's timeout, which is only ever postponed.
     timer: Pin<Box<Sleep>>,
     epoch: tokio::time::Instant,
 }
@@ -90,7 +96,7 @@ impl Link {
         connect: &Connect<'_>,
         inflight_max: u16,
     ) -> Result<Self, OpenError> {
-        let (reader, writer, watchdog) = transport.open().await.map_err(OpenError::Unreachable)?;
+        let (reader, writer, meter) = transport.open().await.map_err(OpenError::Unreachable)?;
         let mut output = Vec::new();
         let websocket = transport.websocket.as_ref().map(|(host, path)| {
             let request = UpgradeRequest {
@@ -111,7 +117,10 @@ impl Link {
             incoming: VecDeque::new(),
             reader,
             writer,
-            watchdog,
+            meter,
+            received: 0,
+            ping: None,
+            timed_out: None,
             websocket,
             input: vec![0; READ_BYTES],
             partial: 0,
@@ -184,6 +193,28 @@ impl Link {
         self.packets.len() + self.output.len() < MQTT_PENDING_BYTES_MAX
     }
 
+    /// A sample for the wait for an answer. Any input precedes a PINGRESP, and so counts as an answer.
+    pub(super) fn progress(&mut self) -> Progress {
+        let (acknowledged, is_all) = self.meter.acknowledged();
+        let is_sent = self.packets.is_empty() && self.output.is_empty() && !self.needs_flush;
+        Progress {
+            answered: self.received,
+            transferred: acknowledged + self.received,
+            // The answer may also wait behind a large message from the broker.
+            is_delivered: is_sent && is_all && self.partial == 0,
+        }
+    }
+
+    /// Ends the connection at the next turn, because a time limit has passed. Returns `reason`.
+    pub(super) fn time_out(&mut self, reason: String) -> String {
+        self.timed_out.insert(reason).clone()
+    }
+
+    /// Whether one of this side's time limits has ended the connection.
+    pub(super) const fn has_timed_out(&self) -> bool {
+        self.timed_out.is_some()
+    }
+
     /// Moves the written packets to the output.
     fn frame(&mut self) {
         match &mut self.websocket {
@@ -203,8 +234,10 @@ impl Link {
 
     /// Polls [`Self::turn`].
     pub(super) fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<Result<(), String>> {
-        if let Some(watchdog) = &mut self.watchdog {
-            watchdog.check(context)?;
+        self.timed_out.clone().map_or(Ok(()), Err)?;
+        if let Meter::Quic(watchdog) = &mut self.meter {
+            let checked = watchdog.check(context);
+            checked.map_err(|reason| self.time_out(reason))?;
         }
         if self.read(context)? | self.send(context)? | self.keep_alive(context)? {
             Poll::Ready(Ok(()))
@@ -250,24 +283,40 @@ impl Link {
         Ok(sent > 0)
     }
 
-    /// Handles the client's timeout, and returns whether it was due.
+    /// Sends a PINGREQ when it is due, and returns whether it was. Fails if the wait for the PINGRESP has stalled.
     fn keep_alive(&mut self, context: &mut Context<'_>) -> Result<bool, String> {
         while let Some(due) = self.client.next_timeout()
             && self.timer.as_mut().poll(context).is_ready()
         {
             let now = self.now();
-            if due <= now {
+            if let Some(mut ping) = self.ping.take() {
+                if ping.is_stalled(self.progress()) {
+                    return Err(self.time_out(ClientError::Silent.to_string()));
+                }
+                self.await_pong(ping);
+            } else if due <= now {
                 let result = self.client.handle_timeout(now, &mut self.packets);
-                return result.map(|()| true).map_err(|error| error.to_string());
+                result.map_err(|error| error.to_string())?;
+                let keep_alive = self.client.next_timeout().unwrap_or(now).since(now);
+                self.await_pong(StallDetector::new(keep_alive));
+                return Ok(true);
+            } else {
+                let due = self.epoch + due.since(Instant::ZERO);
+                self.timer.as_mut().reset(due);
             }
-            let due = self.epoch + due.since(Instant::ZERO);
-            self.timer.as_mut().reset(due);
         }
         Ok(false)
     }
 
+    fn await_pong(&mut self, ping: StallDetector) {
+        let due = tokio::time::Instant::now() + ping.interval();
+        self.timer.as_mut().reset(due);
+        self.ping = Some(ping);
+    }
+
     fn receive(&mut self, count: usize) -> Result<(), String> {
         let now = self.now();
+        self.received += count as u64;
         let (mut bytes, mut plain, mut end) = (&self.input[..count], Vec::new(), None);
         if let Some(websocket) = &mut self.websocket {
             let closed = websocket.receive(bytes, &mut plain, &mut self.output);
@@ -277,13 +326,16 @@ impl Link {
         }
         self.partial += bytes.len();
         let (incoming, partial) = (&mut self.incoming, &mut self.partial);
-        let answer = &mut self.connack;
+        let (answer, ping) = (&mut self.connack, &mut self.ping);
         let handled = self
             .client
             .handle_input(bytes, now, &mut self.packets, |event| {
                 *partial = 0;
                 if let Event::Connected(connack) | Event::Refused(connack) = &event {
                     *answer = Some((connack.reason, connack.session_present));
+                }
+                if matches!(event, Event::Pong) {
+                    *ping = None;
                 }
                 end = handle_event(&event, incoming).or(end.take());
             });

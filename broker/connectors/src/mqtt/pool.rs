@@ -2,7 +2,7 @@
 //!
 //! Each one costs keep-alive traffic, so with generated client IDs only the first is always open.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::try_join_all;
 use tokio::sync::Mutex;
@@ -27,6 +27,8 @@ pub(crate) struct Pool {
     on_demand: Vec<Mutex<Option<OnDemand>>>,
     /// With generated client IDs, the connection that actions share with the sources that have `no_local`, and its duty.
     no_local: Mutex<Option<(Duty, Arc<Session>)>>,
+    /// Why the pool is being replaced. Its client IDs then belong to the next pool, so it opens no further connection.
+    failure: OnceLock<String>,
 }
 
 struct OnDemand {
@@ -61,6 +63,7 @@ impl Pool {
             permanent: permanent.into_iter().map(Arc::new).collect(),
             on_demand: (0..on_demand).map(|_| Mutex::default()).collect(),
             no_local: Mutex::default(),
+            failure: OnceLock::new(),
         })
     }
 
@@ -114,11 +117,14 @@ impl Pool {
         if slot.is_none()
             && let Duty::Subscribe(suffix) = &duty
         {
+            self.failure.get().cloned().map_or(Ok(()), Err)?;
             let is_persistent = self.mqtt.is_persistent();
             let name = format!("{}:shared", self.identity.connector);
-            let id = self
-                .mqtt
-                .client_id(&name, is_persistent.then_some(suffix.as_str()));
+            let id = if is_persistent {
+                self.mqtt.client_id(&name, Some(suffix))
+            } else {
+                self.mqtt.slot_id(&name, &self.identity, 0)
+            };
             let sharing = Sharing {
                 sources: self.identity.sources.clone(),
                 takes_all: false,
@@ -144,41 +150,56 @@ impl Pool {
     ///
     /// If that fails or is cancelled, the first connection takes its place until the slot is idle.
     /// A further attempt before then could reorder messages.
-    pub(super) async fn publisher(&self, index: usize) -> Arc<Session> {
-        let Some(index) = index.checked_sub(self.permanent.len()) else {
-            return Arc::clone(&self.permanent[index]);
+    pub(super) async fn publisher(&self, index: usize) -> Result<Arc<Session>, String> {
+        let Some(on_demand) = index.checked_sub(self.permanent.len()) else {
+            return Ok(Arc::clone(&self.permanent[index]));
         };
-        let mut slot = self.on_demand[index].lock().await;
+        let mut slot = self.on_demand[on_demand].lock().await;
         if let Some(open) = &mut *slot {
             open.used_at = Instant::now();
-            return Arc::clone(&open.session);
+            return Ok(Arc::clone(&open.session));
         }
+        self.failure.get().cloned().map_or(Ok(()), Err)?;
         let open = slot.insert(OnDemand {
             session: Arc::clone(&self.permanent[0]),
             used_at: Instant::now(),
         });
-        let id = self.mqtt.client_id(&self.identity.connector, None);
+        let connector = &self.identity.connector;
+        let id = self.mqtt.slot_id(connector, &self.identity, index);
         match self.mqtt.open_session(&id, Sharing::default(), false).await {
             Ok(session) => open.session = Arc::new(session),
             Err(reason) => {
-                let connector = &self.identity.connector;
                 tracing::info!(code = "bridge_pool_reduced", %connector, %reason, "A bridge could not open a further connection, and uses its first");
             }
         }
-        Arc::clone(&open.session)
+        Ok(Arc::clone(&open.session))
     }
 
-    /// Closes idle on-demand connections, and fails if any other connection has ended.
+    /// Closes idle on-demand connections, and fails for good if any other connection has ended.
     pub(super) fn check(&self) -> Result<(), String> {
+        self.failure.get().cloned().map_or(Ok(()), Err)?;
+        let mut sessions = self.permanent.clone();
         let idle_max = self.mqtt.settings.keepalive.0 * IDLE_KEEP_ALIVES;
         for mut slot in self.on_demand.iter().filter_map(|it| it.try_lock().ok()) {
             slot.take_if(|it| it.used_at.elapsed() >= idle_max);
-            slot.iter().try_for_each(|it| it.session.check())?;
+            sessions.extend(slot.as_ref().map(|it| Arc::clone(&it.session)));
         }
         if let Ok(mut slot) = self.no_local.try_lock() {
             slot.take_if(|it| it.0 != self.no_local_duty());
-            slot.iter().try_for_each(|it| it.1.check())?;
+            sessions.extend(slot.as_ref().map(|it| Arc::clone(&it.1)));
         }
-        self.permanent.iter().try_for_each(|it| it.check())
+        let mut all = sessions.iter();
+        let Some((reason, ended)) = all.find_map(|it| Some((it.check().err()?, it))) else {
+            return Ok(());
+        };
+        // The reconnect may be too quick for the status to show that clients have waited.
+        if self.failure.set(reason.clone()).is_ok() && ended.is_ended_locally() {
+            let id = format!("mqtt:{}", self.identity.connector);
+            tracing::warn!(code = "bridge_down", role = "connector", %id, %reason, "A connector, action or source is disconnected");
+        }
+        for session in sessions {
+            session.expect_takeover();
+        }
+        Err(reason)
     }
 }

@@ -1,5 +1,6 @@
 //! The MQTT action.
 
+use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use shard_rules::{Output, Republish, RepublishSettings, Republished};
 use utoipa::ToSchema;
 use wire_message::Qos;
-use wire_mqtt::{ReasonCode, VARINT_MAX, Version};
+use wire_mqtt::{ReasonCode, VARINT_MAX, Version, varint_size};
 
 use super::link::reason;
 use super::requests::Request;
@@ -111,6 +112,16 @@ impl Action for Publisher {
     }
 
     async fn send(&self, pool: &Pool, messages: &[Message]) -> Result<(), Failure> {
+        self.send_within(pool, messages, Duration::MAX).await
+    }
+
+    /// The limit applies to the time without progress, since a repeated upload would be no faster.
+    async fn send_within(
+        &self,
+        pool: &Pool,
+        messages: &[Message],
+        limit: Duration,
+    ) -> Result<(), Failure> {
         let no_local = pool.no_local_session().await;
         let no_local = no_local.map_err(Failure::Unavailable)?;
         let connections = pool.publishers();
@@ -119,10 +130,12 @@ impl Action for Publisher {
             // One client's messages share a connection, which keeps them in order also at QoS 0.
             let index = usize::try_from(message.key % connections as u64);
             let session = match &no_local {
-                Some(session) => Arc::clone(session),
+                Some(session) => Ok(Arc::clone(session)),
                 None => pool.publisher(index.unwrap_or_default()).await,
             };
-            let answer = session.write(Request::Publish(message)).await;
+            let session = session.map_err(Failure::Unavailable)?;
+            let write = session.write(Request::Publish(message));
+            let answer = session.within(limit, write).await;
             answers.push((session, answer));
         }
         for run in answers.chunk_by(|one, other| Arc::ptr_eq(&one.0, &other.0)) {
@@ -130,7 +143,7 @@ impl Action for Publisher {
         }
         let mut results = Vec::with_capacity(answers.len());
         for (session, answer) in answers {
-            let code = session.answer(answer).await;
+            let code = session.within(limit, session.answer(answer)).await;
             results.push(code.and_then(|code| self.classify(code)));
         }
         Err(Failure::Each(results))
@@ -149,7 +162,7 @@ fn encode(message: &Republished<'_>) -> Option<Vec<u8>> {
         Some(())
     }
     let (topic, properties) = (message.topic.as_str().as_bytes(), message.properties);
-    let prefix = (properties.len() | 1).ilog2() as usize / 7 + 1;
+    let prefix = varint_size(properties.len().try_into().ok()?) as usize;
     let length = 2 + topic.len() + prefix + properties.len() + message.payload.len();
     let mut packet = Vec::with_capacity(5 + length);
     packet.push(0x30 | u8::from(message.retain));

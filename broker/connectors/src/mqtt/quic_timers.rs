@@ -59,6 +59,9 @@ impl QuicTimers {
             connection,
             next_sample: Box::pin(sleep(SAMPLE_INTERVAL)),
             frames_sent: 0,
+            stream_frames_sent: 0,
+            stream_sent_at: now,
+            stream_acks: 0,
             acks_received: 0,
             acknowledged_at: now,
             waiting_since: None,
@@ -72,6 +75,10 @@ pub(super) struct Watchdog {
     connection: Connection,
     next_sample: Pin<Box<Sleep>>,
     frames_sent: u64,
+    stream_frames_sent: u64,
+    stream_sent_at: Instant,
+    /// The number of samples that saw acknowledgements while the stream was sending.
+    stream_acks: u64,
     acks_received: u64,
     acknowledged_at: Instant,
     waiting_since: Option<Instant>,
@@ -93,13 +100,30 @@ impl Watchdog {
         Ok(())
     }
 
+    /// A counter that grows while the broker acknowledges stream data, and whether it has acknowledged all.
+    pub(super) fn acknowledged(&mut self) -> (u64, bool) {
+        let now = Instant::now();
+        self.sample(now);
+        let is_all = !self.is_sending(now) && self.waiting_since.is_none();
+        (self.stream_acks, is_all)
+    }
+
+    /// quinn does not expose a stream's unacknowledged bytes, but it sends them until there are none.
+    fn is_sending(&self, now: Instant) -> bool {
+        now < self.stream_sent_at + SHORTEST_ACK_TIMEOUT
+    }
+
     fn sample(&mut self, now: Instant) {
         let stats = self.connection.stats();
         let (sent, acks) = (
             stats.frame_tx.stream + stats.frame_tx.ping,
             stats.frame_rx.acks,
         );
+        if stats.frame_tx.stream != self.stream_frames_sent {
+            (self.stream_frames_sent, self.stream_sent_at) = (stats.frame_tx.stream, now);
+        }
         if acks != self.acks_received {
+            self.stream_acks += u64::from(self.is_sending(now));
             // If data is still outstanding, its retransmission starts the wait again.
             (self.acknowledged_at, self.waiting_since) = (now, None);
         } else if sent != self.frames_sent {

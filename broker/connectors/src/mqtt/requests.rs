@@ -10,6 +10,7 @@ use wire_mqtt::{PacketId, Publish, PublishProperties, ReasonCode, Side, Version}
 
 use super::link::{Incoming, Link};
 use super::publisher::Message;
+use super::stall::Progress;
 use super::subscriber::Subscription;
 use crate::SourceMessage;
 use crate::contract::Failure;
@@ -34,7 +35,11 @@ pub(super) struct Requests {
     pub(super) link: Link,
     /// Whether the broker keeps the session.
     is_persistent: bool,
-    unanswered: BTreeMap<PacketId, oneshot::Sender<ReasonCode>>,
+    /// Each with its sequence number.
+    unanswered: BTreeMap<PacketId, (u64, oneshot::Sender<ReasonCode>)>,
+    /// The sequence numbers of the last request that awaits an answer, and of the last that got one.
+    last_written: u64,
+    last_answered: u64,
     subscribed: BTreeSet<String>,
     /// What has arrived for the sources. The caller takes it after every turn.
     messages: Vec<(Option<PacketId>, SourceMessage)>,
@@ -46,6 +51,8 @@ impl Requests {
             link,
             is_persistent,
             unanswered: BTreeMap::new(),
+            last_written: 0,
+            last_answered: 0,
             subscribed: BTreeSet::new(),
             messages: Vec::new(),
         }
@@ -73,7 +80,8 @@ impl Requests {
         match written {
             Ok(Some(id)) => {
                 let (reply, answer) = oneshot::channel();
-                self.unanswered.insert(id, reply);
+                self.last_written += 1;
+                self.unanswered.insert(id, (self.last_written, reply));
                 Some(Answer::Awaited(answer))
             }
             Ok(None) => Some(Answer::Known(Ok(ReasonCode::Success))),
@@ -103,6 +111,17 @@ impl Requests {
         })
     }
 
+    /// A sample for the wait for the oldest request, which all others are behind.
+    pub(super) fn progress(&mut self) -> Progress {
+        let oldest = self.unanswered.values().map(|it| it.0).min();
+        let link = self.link.progress();
+        Progress {
+            answered: oldest.unwrap_or(self.last_written + 1),
+            is_delivered: link.is_delivered || oldest.is_some_and(|it| it < self.last_answered),
+            ..link
+        }
+    }
+
     /// Ends the subscriptions to the filters that are obsolete.
     pub(super) fn unsubscribe_if(&mut self, is_obsolete: impl FnMut(&String) -> bool) {
         for filter in self.subscribed.extract_if(.., is_obsolete) {
@@ -117,7 +136,8 @@ impl Requests {
         for incoming in self.link.incoming.drain(..) {
             match incoming {
                 Incoming::Published(id, code) | Incoming::Subscribed(id, code) => {
-                    if let Some(reply) = self.unanswered.remove(&id) {
+                    if let Some((sequence, reply)) = self.unanswered.remove(&id) {
+                        self.last_answered = sequence;
                         _ = reply.send(code);
                     }
                 }

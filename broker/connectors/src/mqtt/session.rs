@@ -4,7 +4,9 @@
 
 use core::convert::Infallible;
 use core::future::poll_fn;
+use core::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use core::task::{Context, Poll, Waker};
+use core::time::Duration;
 use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Notify, SetOnce, watch};
@@ -14,9 +16,11 @@ use wire_mqtt::ReasonCode;
 use super::inbox::Inbox;
 use super::link::Link;
 use super::requests::{Answer, Request, Requests};
+use super::stall::StallDetector;
 use super::subscriber::Subscription;
 use crate::contract::{Failure, SourceSettings};
 use crate::runtime::lock;
+use crate::setting::Interval;
 
 /// What a connection does besides publishing.
 #[derive(Default)]
@@ -44,6 +48,8 @@ struct Shared {
     room: Notify,
     /// Why the connection has ended. It is set before `open` is cleared.
     ended: SetOnce<String>,
+    /// Whether this side causes the end, which then says nothing about the messages in flight.
+    is_ended_locally: AtomicBool,
 }
 
 struct Open {
@@ -77,6 +83,7 @@ impl Session {
             open: Mutex::new(Some(open)),
             room: Notify::new(),
             ended: SetOnce::new(),
+            is_ended_locally: AtomicBool::new(false),
         });
         let mut driver = Driver {
             shared: Arc::clone(&shared),
@@ -87,6 +94,13 @@ impl Session {
         let mut task = JoinSet::new();
         task.spawn(async move {
             let Err(reason) = driver.run().await;
+            if driver
+                .shared
+                .with(|open| open.requests.link.has_timed_out())
+                == Some(true)
+            {
+                driver.shared.is_ended_locally.store(true, Relaxed);
+            }
             _ = driver.shared.ended.set(reason);
             *lock(&driver.shared.open) = None;
             driver.shared.room.notify_waiters();
@@ -107,6 +121,56 @@ impl Session {
         self.shared.ended.wait().await.clone()
     }
 
+    /// Notes that a new connection may take over the client ID, unless this one has ended already.
+    pub(super) fn expect_takeover(&self) {
+        if self.check().is_ok() {
+            self.shared.is_ended_locally.store(true, Relaxed);
+        }
+    }
+
+    /// Whether a time limit or a takeover by this side is the cause, once the connection has ended.
+    pub(super) fn is_ended_locally(&self) -> bool {
+        self.shared.is_ended_locally.load(Relaxed)
+    }
+
+    /// Waits until the connection has ended, and returns what that means for its requests.
+    async fn failure(&self) -> Failure {
+        let reason = self.ended().await;
+        if self.is_ended_locally() {
+            Failure::Unavailable(reason)
+        } else {
+            Failure::Retry(reason)
+        }
+    }
+
+    /// Awaits a [`Self::write`] or a [`Self::answer`], and closes the connection if that makes no progress for `limit`.
+    pub(super) async fn within<T>(&self, limit: Duration, wait: impl Future<Output = T>) -> T {
+        tokio::select! {
+            biased;
+            result = wait => result,
+            never = self.close_if_stalled(limit) => match never {},
+        }
+    }
+
+    async fn close_if_stalled(&self, limit: Duration) -> Infallible {
+        let mut detector = StallDetector::new(limit);
+        loop {
+            tokio::time::sleep(detector.interval()).await;
+            // While the inbox is full, the answer may have arrived and is not read.
+            if !self.inbox.borrow().has_room() {
+                detector = StallDetector::new(limit);
+                continue;
+            }
+            self.shared.with(|Open { requests, task }| {
+                if detector.is_stalled(requests.progress()) {
+                    let reason = format!("no progress within {}", Interval(limit));
+                    requests.link.time_out(reason);
+                    task.wake_by_ref();
+                }
+            });
+        }
+    }
+
     /// Waits for room, and writes `request`. [`Self::flush`] sends it, and [`Self::answer`] gives its result.
     pub(super) async fn write(&self, request: Request<'_>) -> Answer {
         loop {
@@ -114,7 +178,7 @@ impl Session {
             match self.shared.with(|open| open.requests.write(request)) {
                 Some(Some(answer)) => return answer,
                 Some(None) => self.flush(),
-                None => return Answer::Known(Err(Failure::Retry(self.ended().await))),
+                None => return Answer::Known(Err(self.failure().await)),
             }
             room.await;
         }
@@ -143,7 +207,7 @@ impl Session {
             Answer::Known(result) => result,
             Answer::Awaited(code) => match code.await {
                 Ok(code) => Ok(code),
-                Err(_) => Err(Failure::Retry(self.ended().await)),
+                Err(_) => Err(self.failure().await),
             },
         }
     }
@@ -231,4 +295,127 @@ impl Driver {
 /// Waits for new settings. `None` if there will be none.
 async fn changed(sources: Option<&mut watch::Receiver<SourceSettings>>) -> Option<()> {
     sources?.changed().await.ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::{TcpSocket, TcpStream};
+    use tokio::task::{JoinHandle, yield_now};
+    use wire_message::{Qos, TopicRef};
+    use wire_mqtt::{Connect, Packet, Publish, Version};
+
+    use super::*;
+    use crate::mqtt::publisher::Message;
+    use crate::mqtt::transport::Transport;
+    use crate::setting::Tls;
+
+    const CONNACK: &[u8] = &[0x20, 3, 0, 0, 0];
+    const HOUR: Duration = Duration::from_hours(1);
+
+    /// A session, and the broker's end of it, which buffers little. Time is simulated from then on.
+    async fn connect(keep_alive_s: u16) -> (Arc<Session>, TcpStream) {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(16 << 10).unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let listener = socket.listen(1).unwrap();
+        let server = listener.local_addr().unwrap().to_string();
+        let transport = Transport::new(&server, &Tls::default(), &[], Duration::ZERO).unwrap();
+        let connect = Connect {
+            keep_alive_s,
+            ..Connect::new(Version::V5, "bridge")
+        };
+        let accept = async {
+            let (mut broker, _) = listener.accept().await.unwrap();
+            broker.write_all(CONNACK).await.unwrap();
+            broker
+        };
+        let (link, broker) = tokio::join!(Link::open(&transport, &connect, 32), accept);
+        let session = Session::spawn(link.map_err(String::from).unwrap(), Sharing::default());
+        tokio::time::pause();
+        (Arc::new(session), broker)
+    }
+
+    /// Publishes `bytes` at QoS 1, and awaits the failure in a task.
+    async fn publish(session: &Arc<Session>, bytes: usize, limit: Duration) -> JoinHandle<Failure> {
+        let (payload, mut packet) = (vec![0; bytes], Vec::new());
+        let publish = Packet::Publish(Publish::new(TopicRef::new("t").unwrap(), &payload));
+        publish.encode(Version::V5, &mut packet).unwrap();
+        let message = Message {
+            key: 0,
+            packet,
+            qos: Qos::AtLeastOnce,
+            expiry_interval_s: None,
+        };
+        let answer = session.write(Request::Publish(&message)).await;
+        session.flush();
+        let session = Arc::clone(session);
+        tokio::spawn(async move {
+            let result = session.within(limit, session.answer(answer)).await;
+            result.unwrap_err()
+        })
+    }
+
+    /// Reads a little, and then lets half a second pass, for 20 seconds.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a deadline for a hang, in real time"
+    )]
+    async fn read_slowly(session: &Session, broker: &TcpStream) {
+        let transferred = || {
+            let progress = session.shared.with(|open| open.requests.progress());
+            progress.expect("the connection is open").transferred
+        };
+        for _ in 0..40 {
+            let (before, start) = (transferred(), std::time::Instant::now());
+            while transferred() == before {
+                assert!(start.elapsed() < Duration::from_mins(1));
+                _ = broker.try_read(&mut [0; 4096]);
+                yield_now().await;
+            }
+            tokio::time::advance(Duration::from_millis(500)).await;
+        }
+        assert_eq!(session.check(), Ok(()));
+    }
+
+    fn unavailable(reason: &str) -> Failure {
+        Failure::Unavailable(reason.to_owned())
+    }
+
+    #[tokio::test]
+    async fn the_keep_alive_ends_an_upload_only_when_it_stops() {
+        let (session, broker) = connect(2).await;
+        let failure = publish(&session, 8 << 20, HOUR).await;
+        read_slowly(&session, &broker).await;
+        let expected = unavailable("broker did not answer a ping");
+        assert_eq!(failure.await.unwrap(), expected);
+    }
+
+    #[tokio::test]
+    async fn the_request_timeout_ends_an_upload_only_when_it_stops() {
+        let (session, broker) = connect(0).await;
+        let failure = publish(&session, 8 << 20, Duration::from_secs(2)).await;
+        read_slowly(&session, &broker).await;
+        assert_eq!(failure.await.unwrap(), unavailable("no progress within 2s"));
+        assert!(session.check().is_err());
+    }
+
+    #[tokio::test]
+    async fn a_message_may_be_the_cause_if_the_broker_closes_the_connection() {
+        let (session, broker) = connect(0).await;
+        tokio::time::resume();
+        let failure = publish(&session, 1, HOUR).await;
+        drop(broker);
+        assert!(matches!(failure.await.unwrap(), Failure::Retry(_)));
+    }
+
+    #[tokio::test]
+    async fn a_message_is_not_the_cause_of_a_takeover() {
+        let (session, broker) = connect(0).await;
+        tokio::time::resume();
+        let failure = publish(&session, 1, HOUR).await;
+        session.expect_takeover();
+        drop(broker);
+        assert!(matches!(failure.await.unwrap(), Failure::Unavailable(_)));
+    }
 }

@@ -405,13 +405,14 @@ impl Subscriber {
             }
             match session.answer(answer).await {
                 Ok(code) => granted(code).map(|()| inlet.ready()),
-                Err(Failure::Retry(reason) | Failure::Rejected(reason)) => Err(reason),
                 Err(
-                    Failure::Each(_)
-                    | Failure::Throttled(..)
-                    | Failure::Unavailable(_)
-                    | Failure::Delayed(_),
-                ) => Err("the subscription has failed".to_owned()),
+                    Failure::Retry(reason)
+                    | Failure::Rejected(reason)
+                    | Failure::Unavailable(reason),
+                ) => Err(reason),
+                Err(Failure::Each(_) | Failure::Throttled(..) | Failure::Delayed(_)) => {
+                    Err("the subscription has failed".to_owned())
+                }
             }
         };
         // The SUBACK may wait behind the backlog of a resumed session.

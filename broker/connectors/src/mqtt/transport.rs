@@ -2,12 +2,15 @@
 
 use core::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use core::time::Duration;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::sync::Arc;
 
 use broker_net::{Trust, dial};
 use quinn::crypto::rustls::QuicClientConfig;
 use rustls::ClientConfig;
+use shard_uring::tcp_acknowledged;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 
 use super::quic_timers::{QuicTimers, Watchdog};
 use crate::Error;
@@ -15,6 +18,23 @@ use crate::setting::{Tls, host_and_port};
 
 pub(super) type Reader = Box<dyn AsyncRead + Send + Sync + Unpin>;
 pub(super) type Writer = Box<dyn AsyncWrite + Send + Sync + Unpin>;
+
+/// Tells what the broker's end of the transport has received.
+pub(super) enum Meter {
+    /// A duplicate of the socket's descriptor.
+    Tcp(OwnedFd),
+    Quic(Box<Watchdog>),
+}
+
+impl Meter {
+    /// A counter that grows while the peer acknowledges data, and whether it has acknowledged all.
+    pub(super) fn acknowledged(&mut self) -> (u64, bool) {
+        match self {
+            Self::Tcp(socket) => tcp_acknowledged(socket.as_fd()).unwrap_or((0, true)),
+            Self::Quic(watchdog) => watchdog.acknowledged(),
+        }
+    }
+}
 
 /// A validated `server` setting.
 pub(super) struct Transport {
@@ -82,17 +102,18 @@ impl Transport {
         })
     }
 
-    pub(super) async fn open(&self) -> Result<(Reader, Writer, Option<Watchdog>), String> {
+    pub(super) async fn open(&self) -> Result<(Reader, Writer, Meter), String> {
         match &self.security {
             Security::None => {
-                let (reader, writer) = dial::tcp(&self.host, self.port).await?.into_split();
-                Ok((Box::new(reader), Box::new(writer), None))
+                let (stream, meter) = self.open_tcp().await?;
+                let (reader, writer) = stream.into_split();
+                Ok((Box::new(reader), Box::new(writer), meter))
             }
             Security::Tls(config) => {
-                let stream = dial::tcp(&self.host, self.port).await?;
+                let (stream, meter) = self.open_tcp().await?;
                 let stream = dial::tls(stream, Arc::clone(config), &self.server_name).await?;
                 let (reader, writer) = tokio::io::split(stream);
-                Ok((Box::new(reader), Box::new(writer), None))
+                Ok((Box::new(reader), Box::new(writer), meter))
             }
             Security::Quic(config, timers) => {
                 let opened = self.open_quic(Arc::clone(config), timers).await;
@@ -101,12 +122,20 @@ impl Transport {
         }
     }
 
+    async fn open_tcp(&self) -> Result<(TcpStream, Meter), String> {
+        let stream = dial::tcp(&self.host, self.port).await?;
+        let socket = stream.as_fd().try_clone_to_owned();
+        let socket =
+            socket.map_err(|it| format!("cannot connect to {}:{}: {it}", self.host, self.port))?;
+        Ok((stream, Meter::Tcp(socket)))
+    }
+
     /// Opens one bidirectional stream. The streams keep the connection and its socket alive.
     async fn open_quic(
         &self,
         config: Arc<QuicClientConfig>,
         timers: &QuicTimers,
-    ) -> Result<(Reader, Writer, Option<Watchdog>), Box<dyn core::error::Error + Send + Sync>> {
+    ) -> Result<(Reader, Writer, Meter), Box<dyn core::error::Error + Send + Sync>> {
         let addresses = tokio::net::lookup_host((self.host.as_str(), self.port)).await?;
         // A wrong address fails only by time-out, so there is one attempt, on IPv4 if possible.
         let remote = addresses.min_by_key(SocketAddr::is_ipv6);
@@ -121,8 +150,8 @@ impl Transport {
         let connection = endpoint.connect_with(config, remote, &self.server_name)?;
         let connection = connection.await?;
         let (writer, reader) = connection.open_bi().await?;
-        let watchdog = timers.watch(connection);
-        Ok((Box::new(reader), Box::new(writer), Some(watchdog)))
+        let meter = Meter::Quic(Box::new(timers.watch(connection)));
+        Ok((Box::new(reader), Box::new(writer), meter))
     }
 }
 

@@ -39,6 +39,6 @@ pub(super) async fn within<T>(
     result.unwrap_or_else(|_| Err(timed_out(limit)))
 }
 
-pub(super) fn timed_out(limit: Duration) -> String {
+pub(crate) fn timed_out(limit: Duration) -> String {
     format!("no response within {}", Interval(limit))
 }

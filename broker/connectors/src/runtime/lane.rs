@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::action::Producer;
-use super::backoff::{pause_max, timed_out};
+use super::backoff::pause_max;
 use super::lock;
 use super::metrics::Counters;
 use super::schedule::{Request, Schedule, Sender, Step, Verdict};
@@ -239,9 +239,8 @@ impl Driver<'_> {
         let sent = lock(&producer.detector).begin();
         let result = {
             let _inflight = Inflight::new(&producer.counters, entries.len());
-            timeout(limit, producer.plan.action.request(connection, items)).await
+            producer.plan.action.request(connection, items, limit).await
         };
-        let result = result.unwrap_or_else(|_| Err(Failure::Retry(timed_out(limit))));
         let is_transient = result.as_ref().is_err_and(Failure::is_transient);
         let retried: Vec<_> = request.messages().iter().map(|it| it.is_retried).collect();
         let verdicts = self.update(|schedule, now| {

@@ -199,9 +199,10 @@ class Bridge:
         rule(vehicle, f'SELECT * FROM "{name}"', f"mqtt:{name}", name=name)
         await_status(vehicle, self.path)
 
-    def client_ids(self) -> set[str]:
+    def connections(self) -> set[tuple[str, str]]:
+        """The client ID of each connection, and when it was opened."""
         clients = ok(self.cloud, "GET", "/clients")["data"]
-        return {it["clientid"] for it in clients if it["clientid"].startswith(f"skein:{self.name}:")}
+        return {(it["clientid"], it["connected_at"]) for it in clients if it["clientid"].startswith(f"skein:{self.name}:")}
 
     def forward_from_many_clients(self) -> None:
         for number in range(16):
@@ -218,24 +219,24 @@ def is_steady(read, seconds: float) -> bool:
 
 
 def sends_nothing(bridge: Bridge) -> None:
-    assert len(bridge.client_ids()) == 1
+    assert len(bridge.connections()) == 1
     until(lambda: is_steady(bridge.link.packets, 1) and is_steady(bridge.link.packets, 8), "silence", 60)
 
 
 def closes_unused_connections(bridge: Bridge) -> None:
     bridge.forward_from_many_clients()
-    until(lambda: len(bridge.client_ids()) == 1, "one connection is left", 60, pause=0.5)
+    until(lambda: len(bridge.connections()) == 1, "one connection is left", 60, pause=0.5)
     bridge.forward_from_many_clients()
 
 
 def opens_connections_on_demand(bridge: Bridge) -> None:
     bridge.forward_from_many_clients()
-    assert 1 < len(bridge.client_ids()) <= 8
+    assert 1 < len(bridge.connections()) <= 8
 
 
 def falls_back_to_one_connection(bridge: Bridge) -> None:
     bridge.forward_from_many_clients()
-    assert len(bridge.client_ids()) == 1
+    assert len(bridge.connections()) == 1
 
 
 def notices_a_dead_link(bridge: Bridge) -> None:
@@ -249,7 +250,7 @@ def notices_a_dead_link(bridge: Bridge) -> None:
 
 
 def adapts_to_an_idle_timeout(bridge: Bridge) -> None:
-    until(lambda: is_steady(bridge.client_ids, 5), "a connection outlasts the idle timeout", 60)
+    until(lambda: is_steady(bridge.connections, 5), "a connection outlasts the idle timeout", 60)
 
 
 def test_a_quic_bridge_is_quiet_and_notices_a_dead_link(new_link, start):
