@@ -48,8 +48,10 @@ struct Shared {
     room: Notify,
     /// Why the connection has ended. It is set before `open` is cleared.
     ended: SetOnce<String>,
-    /// Whether this side causes the end, which then says nothing about the messages in flight.
+    /// Whether this side causes the end. That says nothing about the messages in flight, unless one `is_ignored`.
     is_ended_locally: AtomicBool,
+    /// Whether the broker has received a request, and has not answered it in time.
+    is_ignored: AtomicBool,
 }
 
 struct Open {
@@ -84,6 +86,7 @@ impl Session {
             room: Notify::new(),
             ended: SetOnce::new(),
             is_ended_locally: AtomicBool::new(false),
+            is_ignored: AtomicBool::new(false),
         });
         let mut driver = Driver {
             shared: Arc::clone(&shared),
@@ -136,7 +139,7 @@ impl Session {
     /// Waits until the connection has ended, and returns what that means for its requests.
     async fn failure(&self) -> Failure {
         let reason = self.ended().await;
-        if self.is_ended_locally() {
+        if self.is_ended_locally() && !self.shared.is_ignored.load(Relaxed) {
             Failure::Unavailable(reason)
         } else {
             Failure::Retry(reason)
@@ -163,6 +166,9 @@ impl Session {
             }
             self.shared.with(|Open { requests, task }| {
                 if detector.is_stalled(requests.progress()) {
+                    self.shared
+                        .is_ignored
+                        .store(detector.is_delivered(), Relaxed);
                     let reason = format!("no progress within {}", Interval(limit));
                     requests.link.time_out(reason);
                     task.wake_by_ref();
@@ -398,6 +404,23 @@ mod tests {
         read_slowly(&session, &broker).await;
         assert_eq!(failure.await.unwrap(), unavailable("no progress within 2s"));
         assert!(session.check().is_err());
+    }
+
+    #[tokio::test]
+    async fn a_message_may_be_the_cause_if_the_broker_receives_and_ignores_it() {
+        let (session, _broker) = connect(0).await;
+        tokio::time::resume();
+        let failure = publish(&session, 1, Duration::from_secs(2)).await;
+        while session
+            .shared
+            .with(|open| open.requests.progress().is_delivered)
+            == Some(false)
+        {
+            yield_now().await;
+        }
+        tokio::time::pause();
+        let expected = Failure::Retry("no progress within 2s".to_owned());
+        assert_eq!(failure.await.unwrap(), expected);
     }
 
     #[tokio::test]

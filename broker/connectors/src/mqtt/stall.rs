@@ -41,6 +41,11 @@ impl StallDetector {
         (self.limit / 4).min(SAMPLE_INTERVAL_MAX)
     }
 
+    /// Whether the broker has received the request, as of the last sample.
+    pub(super) fn is_delivered(&self) -> bool {
+        self.previous.is_some_and(|it| it.is_delivered)
+    }
+
     /// Takes a sample, and returns whether there has been no progress for the time limit.
     pub(super) fn is_stalled(&mut self, mut sample: Progress) -> bool {
         let previous = self.previous.filter(|it| it.answered == sample.answered);

@@ -95,7 +95,9 @@ def pool_ids(site: Broker, target: Target, payload: bytes) -> set[bytes]:
     return set(target.client_ids(payload))
 
 
-def test_each_slot_keeps_a_client_id_that_no_other_site_or_probe_uses(start: Callable[[], Broker], target: Target) -> None:
+def test_each_slot_keeps_a_client_id_that_no_other_site_or_probe_uses(
+    start: Callable[[], Broker], target: Target
+) -> None:
     site, other = start(), start()
     for broker in site, other:
         bridge(broker, target.settings, {})
@@ -112,25 +114,38 @@ def test_each_slot_keeps_a_client_id_that_no_other_site_or_probe_uses(start: Cal
         assert probed.connections[0].client_id not in ids
 
 
-def test_a_hung_connection_is_replaced_and_its_message_is_not_blamed(broker: Broker, target: Target) -> None:
+def test_a_hung_connection_is_replaced(broker: Broker, target: Target) -> None:
     target.hangs.set()
-    bridge(broker, target.settings, {"request_timeout": "200ms", "reject_after": "10ms"})
+    bridge(broker, target.settings, {"request_timeout": "200ms"})
     broker.client("unlucky").publish("t", b"hangs", 1)
-
-    def is_repeated() -> bool:
-        with broker.client() as client:
-            client.publish("t", b"other", 1)
-        return len(target.client_ids(b"hangs")) >= 6
-
-    until(is_repeated, "each attempt has a new connection", 60)
+    until(lambda: len(target.client_ids(b"hangs")) >= 3, "each attempt has a new connection", 60)
     assert len(set(target.client_ids(b"hangs"))) == 1
     until(lambda: "no progress within 200ms" in broker.log(), "a warning")
     target.hangs.clear()
-    metrics = await_metrics(broker, ACTION, {"queuing": 0, "inflight": 0})
-    assert (metrics["success"], metrics["failed"]) == (metrics["matched"], 0)
+    await_metrics(broker, ACTION, {"success": 1, "failed": 0})
 
 
-def test_a_message_for_which_the_target_closes_the_connection_becomes_a_dead_letter(broker: Broker, target: Target) -> None:
+def test_a_message_that_is_never_acknowledged_does_not_block_other_clients(broker: Broker, target: Target) -> None:
+    target.hangs.set()
+    options = {"request_timeout": "200ms", "reject_after": "infinity", "inflight_window": 1}
+    bridge(broker, target.settings | {"pool_size": 1}, options)
+    broker.client("unlucky").publish("t", b"hangs", 1)
+    until(lambda: target.client_ids(b"hangs"), "the first attempt", 60)
+    broker.client("other").publish("t", b"fine", 1)
+    await_metrics(broker, ACTION, {"success": 1, "failed": 0})
+
+
+def test_an_expired_message_does_not_close_its_connection(broker: Broker, target: Target) -> None:
+    target.hangs.set()
+    bridge(broker, target.settings | {"pool_size": 1}, {"request_ttl": "2s"})
+    broker.client("unlucky").publish("t", b"hangs", 1)
+    await_metrics(broker, ACTION, {"dropped.expired": 1})
+    assert len(target.connections) == 1
+
+
+def test_a_message_for_which_the_target_closes_the_connection_becomes_a_dead_letter(
+    broker: Broker, target: Target
+) -> None:
     broker.expect_log("action_failed")
     bridge(broker, target.settings, {"reject_after": "100ms"})
     broker.client("device").publish_many([("t", b"closes")] + [("t", b"fine")] * 20)
