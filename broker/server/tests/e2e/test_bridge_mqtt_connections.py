@@ -136,6 +136,7 @@ def test_a_message_that_is_never_acknowledged_does_not_block_other_clients(broke
 
 
 def test_an_expired_message_does_not_close_its_connection(broker: Broker, target: Target) -> None:
+    broker.expect_log("action_failed")
     target.hangs.set()
     bridge(broker, target.settings | {"pool_size": 1}, {"request_ttl": "2s"})
     broker.client("unlucky").publish("t", b"hangs", 1)
