@@ -29,6 +29,7 @@ use utoipa::PartialSchema;
 use utoipa::openapi::Required;
 use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 
+use self::ask::ask_leader;
 pub(crate) use self::ask::{ask_others, ask_owner, encoded};
 use self::call::{Call, RESPONSE_BYTES_MAX, Target};
 pub(crate) use self::call::{Query, caller, has_caller};
@@ -169,9 +170,11 @@ async fn route(
     if client.is_some() {
         request.extensions_mut().insert(WantsServed);
     }
+    let is_safe = request.method().is_safe();
     let call = Call::new(broker.clone(), targets, request, next).await?;
     Ok(match fan_out {
         FanOut::Connection => call.find(Coverage::COMPLETE).await?,
+        FanOut::Owner if !is_safe => change_once(&broker, &call, client.as_deref()).await?,
         FanOut::Owner | FanOut::OwnerOf(_) => {
             wait_for_leader(&broker, || find_owner(&broker, &call, client.as_deref())).await?
         }
@@ -213,6 +216,20 @@ async fn find_owner(
     REQUEST_STATE.with(|state| state.failed_nodes.borrow_mut().clear());
     let coverage = client.map_or(Coverage::COMPLETE, |it| Coverage::new(broker, Some(it)));
     call.find(coverage).await
+}
+
+/// Waits for the leader of a session, and then sends a change. That is not repeated: after a lost answer, it could end the
+/// client's next session.
+async fn change_once(
+    broker: &BrokerHandle,
+    call: &Call,
+    client: Option<&str>,
+) -> Result<Response, Problem> {
+    if let Some(client) = client {
+        // A clean session is found without a leader too.
+        _ = wait_for_leader(broker, || ask_leader(broker, client)).await;
+    }
+    find_owner(broker, call, client).await
 }
 
 /// One attempt to import a session. The leader never answers 404, so that is not final from any node.

@@ -32,6 +32,17 @@ pub(crate) async fn ask_others(
     answers.into_iter().map(result_of).collect()
 }
 
+/// Fails with 503 unless a node serves the partition of a client's session. It changes nothing.
+pub(super) async fn ask_leader(broker: &BrokerHandle, client: &str) -> Result<(), Problem> {
+    let mut coverage = Coverage::new(broker, Some(client));
+    coverage.add(Some(&broker.served_partitions().await));
+    if coverage.check().is_err() {
+        let path = format!("/clients/{}", encoded(client));
+        ask_others(broker, &path, &mut coverage).await;
+    }
+    coverage.check()
+}
+
 /// The answer of the node that has a client's session, for which it waits; `None` if that is a final 404.
 ///
 /// `local` is this node's handler for the request, which must be idempotent.

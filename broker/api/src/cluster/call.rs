@@ -392,7 +392,8 @@ impl Call {
         }
         let local = NodeResponse::read(local).await;
         let local = local.map_err(Problem::unavailable)?;
-        let others = &self.targets[1..];
+        // Nodes may have gone down or come up since an earlier attempt.
+        let others = &Target::all(&self.broker)[1..];
         let answers = join_all(others.iter().map(|target| self.fetch(target, &self.query))).await;
         let chosen = coverage.choose(local, answers.into_iter().flatten());
         chosen.map(NodeResponse::into_response)

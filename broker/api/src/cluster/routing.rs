@@ -14,9 +14,9 @@ pub(crate) enum FanOut {
     NamedInPathIfUp,
     /// To the node that has the client's connection. The request is never repeated.
     Connection,
-    /// To the node that has the session of the path's `clientid`. The request is repeated until its partition has a leader.
+    /// To the node that has the session of the path's `clientid`. The request waits until its partition has a leader.
     Owner,
-    /// The same, for the session that a function derives from the path's `id`, if that is valid.
+    /// The same, for the session that a function derives from the path's `id`, if that is valid. The request must be idempotent.
     OwnerOf(fn(&str) -> Option<String>),
     /// Like `Owner`, but the leader creates the session, and the body has up to `IMPORT_BYTES_MAX`.
     Import,
