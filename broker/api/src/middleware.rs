@@ -311,7 +311,7 @@ async fn run_authorized(
     }
 }
 
-/// Like [`run_authorized`], for a change. Logs it, and waits for its effects on restores and connected clients.
+/// Like [`run_authorized`], for a change. Logs it, and waits for its effects on restores, connected clients and other nodes.
 async fn run_change(
     auth: &ApiAuth,
     caller: &Caller,
@@ -328,7 +328,7 @@ async fn run_change(
     let (key, status) = (&caller.name, response.status());
     if status.is_success() && declared.changes_database && !is_dry_run {
         auth.broker.hold_restore().await;
-        auth.broker.until_users_revoked().await;
+        auth.broker.until_access_applied().await;
     }
     info!(code = "api_change", key, %method, path, status = status.as_u16(), "Change requested through the API");
     response

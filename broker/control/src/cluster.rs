@@ -7,6 +7,7 @@
 //! their state in [`Nodes`].
 
 mod acceptor;
+mod access_barrier;
 mod departure;
 mod dial;
 mod evacuation;
@@ -52,6 +53,7 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 
+use self::access_barrier::AppliedPositions;
 use self::evacuation::Evacuations;
 use self::gossip::{Gossip, GossipCommand};
 use self::level::LevelGate;
@@ -241,11 +243,14 @@ impl Cluster {
         tokio::spawn(gossip.run(command_receiver, addresses));
         let routes = ticket_keys::start(&rpc, start.ticket_keys, routes);
         let routes = replica::routes(consensus.clone(), routes);
+        let applied = AppliedPositions::default();
+        let routes = applied.clone().routes(routes);
         tokio::spawn(acceptor::serve(listener, Arc::clone(&nodes), routes));
         tokio::spawn(replication::run(
             replication_receiver,
             Arc::clone(&nodes),
             access,
+            applied,
         ));
         Ok(Self {
             nodes,

@@ -363,9 +363,13 @@ impl BrokerHandle {
         Arc::clone(&self.0.access.dynamic.users)
     }
 
-    /// Waits until this node has disconnected the clients of the users that were deleted or demoted, unless a shard hangs.
-    pub async fn until_users_revoked(&self) {
+    /// Waits until this node has disconnected the clients of the users that were deleted or demoted, and the other nodes
+    /// have applied the changes of users, bans, ACL rules and tenants. Both waits are limited.
+    pub async fn until_access_applied(&self) {
         self.0.access.until_users_revoked().await;
+        if let Some(cluster) = self.0.cluster.get() {
+            cluster.until_access_applied(&self.0.access.dynamic).await;
+        }
     }
 
     /// The fields by which authenticators look up the built-in users.

@@ -131,7 +131,13 @@ impl Host for NodeHost {
     }
 }
 
-async fn call(rpc: &Arc<Rpc>, node: NodeId, path: &str, body: Vec<u8>) -> io::Result<Bytes> {
+/// Posts `body` to another node, and returns the body of its response.
+pub(super) async fn call(
+    rpc: &Arc<Rpc>,
+    node: NodeId,
+    path: &str,
+    body: Vec<u8>,
+) -> io::Result<Bytes> {
     let request = Request::post(path)
         .body(Body::from(body))
         .map_err(io::Error::other)?;

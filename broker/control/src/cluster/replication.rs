@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use tracing::debug;
 use wire_message::ShardId;
 
+use super::access_barrier::AppliedPositions;
 use super::dial::{HANDSHAKE_TIMEOUT, NodeAddress};
 use super::handshake::{self, PeerConnection, Purpose};
 use super::nodes::{Nodes, Removal};
@@ -44,12 +45,13 @@ pub(super) async fn run(
     mut replications: mpsc::UnboundedReceiver<ReplicationPeer>,
     nodes: Arc<Nodes>,
     access: Arc<LiveAccess>,
+    applied: AppliedPositions,
 ) {
     while let Some(replication) = replications.recv().await {
         let (nodes, access) = (Arc::clone(&nodes), Arc::clone(&access));
         match replication {
             ReplicationPeer::Known(node, node_address) => {
-                tokio::spawn(pull(node, node_address, nodes, access));
+                tokio::spawn(pull(node, node_address, nodes, access, applied.clone()));
             }
             ReplicationPeer::Reader(peer) => {
                 tokio::spawn(async move {
@@ -67,13 +69,15 @@ async fn pull(
     mut node_address: NodeAddress,
     nodes: Arc<Nodes>,
     access: Arc<LiveAccess>,
+    applied: AppliedPositions,
 ) {
     while let Some(address) = node_address.next().await {
         let connected = timeout(HANDSHAKE_TIMEOUT, connect(node, address, &nodes)).await;
         let error = match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(stream) => {
                 let upgrade = node_address.until_tls_upgrade(stream.stream.is_tls());
-                let Err(error) = apply_changes(&nodes, &access, (node, stream), upgrade).await;
+                let Err(error) =
+                    apply_changes(&nodes, &access, &applied, (node, stream), upgrade).await;
                 error
             }
             Err(error) => error,
@@ -100,6 +104,7 @@ async fn connect(
 async fn apply_changes(
     nodes: &Nodes,
     access: &Arc<LiveAccess>,
+    applied: &AppliedPositions,
     (node, mut stream): (NodeId, ReplicationStream),
     upgrade: impl Future<Output = ()>,
 ) -> io::Result<Infallible> {
@@ -113,9 +118,12 @@ async fn apply_changes(
         let maps = dynamic.maps()?.into_iter();
         let positions = maps.zip(&logs);
         let positions = positions.map(|(map, log)| map.read_position(log));
-        Ok((positions.collect::<io::Result<_>>()?, logs))
+        Ok((positions.collect::<io::Result<Vec<_>>>()?, logs))
     })
     .await?;
+    for (log, position) in zip(&logs, &positions) {
+        applied.record(*log, *position);
+    }
     let positions = Positions {
         positions,
         own: own.clone(),
@@ -139,6 +147,7 @@ async fn apply_changes(
                     changes: message.changes,
                 };
                 access.merge(kind, remote).await?;
+                applied.record(*log, message.position);
                 // Duplicates count too: an interrupted bulk copy continues in the log, which repeats what was copied.
                 access.dynamic.gate.note_progress();
             }
@@ -239,9 +248,11 @@ async fn send_changes(
             ))
         };
         let (changes, next) = blocking(read).await?;
-        has_advanced |= changes.is_some() || next.position() != cursor.position();
+        // The reader learns of a position even if it has all changes up to it, because this node may wait for that.
+        let changes = changes.or_else(|| (next.position() != cursor.position()).then(Vec::new));
         *cursor = next;
         if let Some(changes) = changes {
+            has_advanced = true;
             let changes = Changes {
                 kind,
                 position: cursor.position(),

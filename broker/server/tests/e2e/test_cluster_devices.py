@@ -41,3 +41,10 @@ def test_devices_are_shown_and_revoked_from_any_node(start, tmp_path, idle):
     other = next(node for node in nodes if node.settings["node.name"] != owner)
     run(other, "users", "delete", "left", "--disconnect")
     assert api(other, "GET", "/clients/left")[0] == 404
+
+
+def test_a_device_connects_to_any_node_as_soon_as_it_is_enrolled(start, tmp_path, idle):
+    nodes = form(start, tmp_path, idle, {"authentication": [{"backend": "built_in_database"}]})
+    for number in range(30):
+        [login] = enrol(nodes[number % 3], f"d{number}")
+        assert connack(nodes[(number + 1) % 3], login) == 0

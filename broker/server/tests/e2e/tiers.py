@@ -437,6 +437,7 @@ CHANGING_CLUSTERS = (
     "test_headroom.py::test_a_cluster_shows_its_fullest_node_and_names_a_dead_one",
     "test_inspection.py::test_inspection_spans_the_cluster_and_admits_a_dead_node",
     "test_offline_sessions.py::test_imports_reach_their_leaders_and_survive_a_lost_node",
+    "test_memory_budget.py::test_a_node_with_little_memory",
     "test_offline_sessions.py::test_imports_wait_for_their_leaders",
     "test_offline_sessions.py::test_sessions_are_found_during_a_failover",
     "test_offline_sessions.py::test_a_session_without_a_leader",
@@ -455,6 +456,7 @@ CHANGING_CLUSTERS = (
     "test_stored_changes.py::test_a_cluster",
     "test_stored_formats.py::test_the_directories_of_a_killed_cluster_open_under_their_partition_map",
     "test_streams_cluster.py",
+    "test_tenant_usage.py::test_in_a_cluster",
 )
 
 # The first tier that matches applies. `extended` has the tests that remain.

@@ -61,7 +61,7 @@ impl Audited for Enrolment {
     }
 }
 
-declare!(enrol_devices: access = Administrator, scope = AccessControl, cluster = Local, admits_tenants = true);
+declare!(enrol_devices: access = Administrator, scope = AccessControl, cluster = Local, changes_database = true, admits_tenants = true);
 /// Enrol up to 10000 devices, atomically
 ///
 /// Each becomes a user of the built-in database that is bound to the client ID of the same name. Only this response contains the secrets.
