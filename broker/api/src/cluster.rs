@@ -225,8 +225,12 @@ async fn change_once(
     call: &Call,
     client: Option<&str>,
 ) -> Result<Response, Problem> {
+    let local = call.local().await;
+    if local.status() != StatusCode::NOT_FOUND {
+        return Ok(local);
+    }
     if let Some(client) = client {
-        // A clean session is found without a leader too.
+        // The search below reports the failure.
         _ = wait_for_leader(broker, || ask_leader(broker, client)).await;
     }
     find_owner(broker, call, client).await

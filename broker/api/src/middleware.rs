@@ -217,8 +217,10 @@ pub(crate) async fn authenticate_request(
             return problem.into_response();
         }
         request.extensions_mut().insert(caller.clone());
-        return run_detached(async move { run_authorized(&caller, declared, request, next).await })
-            .await;
+        return run_detached(async move {
+            run_to_effect(&auth, &caller, declared, request, next).await
+        })
+        .await;
     }
     if declared.is_websocket
         && let Some(token) = offered_token(request.headers())
@@ -311,7 +313,25 @@ async fn run_authorized(
     }
 }
 
-/// Like [`run_authorized`], for a change. Logs it, and waits for its effects on restores, connected clients and other nodes.
+/// Like [`run_authorized`], but waits for a change's effects on restores, connected clients and other nodes.
+async fn run_to_effect(
+    auth: &ApiAuth,
+    caller: &Caller,
+    declared: Declaration,
+    request: Request,
+    next: Next,
+) -> Response {
+    let query = request.uri().query().unwrap_or_default();
+    let is_change = declared.changes_database && !query.split('&').any(|it| it == "dry_run=true");
+    let response = run_authorized(caller, declared, request, next).await;
+    if is_change && response.status().is_success() {
+        auth.broker.hold_restore().await;
+        auth.broker.until_access_applied().await;
+    }
+    response
+}
+
+/// Like [`run_to_effect`], and logs the change.
 async fn run_change(
     auth: &ApiAuth,
     caller: &Caller,
@@ -322,14 +342,8 @@ async fn run_change(
     let path = request.extensions().get::<MatchedPath>().cloned();
     let path = path.as_ref().map_or("", MatchedPath::as_str);
     let method = request.method().clone();
-    let query = request.uri().query().unwrap_or_default();
-    let is_dry_run = query.split('&').any(|it| it == "dry_run=true");
-    let response = run_authorized(caller, declared, request, next).await;
+    let response = run_to_effect(auth, caller, declared, request, next).await;
     let (key, status) = (&caller.name, response.status());
-    if status.is_success() && declared.changes_database && !is_dry_run {
-        auth.broker.hold_restore().await;
-        auth.broker.until_access_applied().await;
-    }
     info!(code = "api_change", key, %method, path, status = status.as_u16(), "Change requested through the API");
     response
 }

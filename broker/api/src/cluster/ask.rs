@@ -32,13 +32,17 @@ pub(crate) async fn ask_others(
     answers.into_iter().map(result_of).collect()
 }
 
-/// Fails with 503 unless a node serves the partition of a client's session. It changes nothing.
+/// Fails with 503 unless a node serves the partition of a client's session, or another has its clean session. It changes nothing.
 pub(super) async fn ask_leader(broker: &BrokerHandle, client: &str) -> Result<(), Problem> {
     let mut coverage = Coverage::new(broker, Some(client));
     coverage.add(Some(&broker.served_partitions().await));
-    if coverage.check().is_err() {
-        let path = format!("/clients/{}", encoded(client));
-        ask_others(broker, &path, &mut coverage).await;
+    if coverage.check().is_ok() {
+        return Ok(());
+    }
+    let path = format!("/clients/{}", encoded(client));
+    let answers = ask_others(broker, &path, &mut coverage).await;
+    if answers.iter().any(Result::is_ok) {
+        return Ok(());
     }
     coverage.check()
 }

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use super::action::Producer;
-use super::backoff::{pause_max, timed_out};
+use super::backoff::pause_max;
 use super::lock;
 use super::metrics::Counters;
 use super::schedule::{Request, Schedule, Sender, Step, Verdict};
@@ -235,16 +235,11 @@ impl Driver<'_> {
     ) {
         let (producer, options) = (self.producer, &self.producer.plan.options);
         let limit = options.request_timeout.0;
+        let limit = limit.min(options.request_ttl.0.unwrap_or(limit));
         let sent = lock(&producer.detector).begin();
         let result = {
             let _inflight = Inflight::new(&producer.counters, entries.len());
-            let response = producer.plan.action.request(connection, items, limit);
-            match options.request_ttl.0 {
-                Some(lifetime) => timeout(lifetime, response)
-                    .await
-                    .unwrap_or_else(|_| Err(Failure::Retry(timed_out(lifetime)))),
-                None => response.await,
-            }
+            producer.plan.action.request(connection, items, limit).await
         };
         let is_transient = result.as_ref().is_err_and(Failure::is_transient);
         let retried: Vec<_> = request.messages().iter().map(|it| it.is_retried).collect();

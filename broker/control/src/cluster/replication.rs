@@ -3,7 +3,7 @@
 //! The same connections carry node removals and invalidations of the ACL cache.
 
 use core::convert::Infallible;
-use core::iter::zip;
+use core::iter::{repeat, zip};
 use core::net::SocketAddr;
 use core::pin::pin;
 use std::io;
@@ -121,8 +121,9 @@ async fn apply_changes(
         Ok((positions.collect::<io::Result<Vec<_>>>()?, logs))
     })
     .await?;
-    for (log, position) in zip(&logs, &positions) {
-        applied.record(*log, *position);
+    // Nothing is awaited of a map that only the other node has.
+    for (log, position) in zip(&logs, positions.iter().copied().chain(repeat(u64::MAX))) {
+        applied.record(*log, position);
     }
     let positions = Positions {
         positions,

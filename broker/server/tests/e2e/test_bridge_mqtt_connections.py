@@ -135,13 +135,13 @@ def test_a_message_that_is_never_acknowledged_does_not_block_other_clients(broke
     await_metrics(broker, ACTION, {"success": 1, "failed": 0})
 
 
-def test_an_expired_message_does_not_close_its_connection(broker: Broker, target: Target) -> None:
+def test_a_hung_connection_is_replaced_although_its_messages_expire_first(broker: Broker, target: Target) -> None:
     broker.expect_log("action_failed")
     target.hangs.set()
     bridge(broker, target.settings | {"pool_size": 1}, {"request_ttl": "2s"})
     broker.client("unlucky").publish("t", b"hangs", 1)
     await_metrics(broker, ACTION, {"dropped.expired": 1})
-    assert len(target.connections) == 1
+    until(lambda: len(target.connections) > 1, "a new connection", 60)
 
 
 def test_a_message_for_which_the_target_closes_the_connection_becomes_a_dead_letter(

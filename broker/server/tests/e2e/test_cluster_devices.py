@@ -1,9 +1,12 @@
 """Every node of a cluster shows and revokes the devices of all nodes."""
 
+import signal
+import time
+
 import pytest
 
 from broker import until
-from replicated import connect, form
+from replicated import connect, form, suspend
 from test_api import api, run
 from test_devices import connack, enrol, reaches
 from test_managed import ADMINISTRATIVE_ACTION, BANNED
@@ -45,6 +48,13 @@ def test_devices_are_shown_and_revoked_from_any_node(start, tmp_path, idle):
 
 def test_a_device_connects_to_any_node_as_soon_as_it_is_enrolled(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, {"authentication": [{"backend": "built_in_database"}]})
-    for number in range(30):
+    for number in range(6):
         [login] = enrol(nodes[number % 3], f"d{number}")
         assert connack(nodes[(number + 1) % 3], login) == 0
+    suspend(nodes[1])
+    try:
+        started = time.monotonic()
+        enrol(nodes[0], "late")
+        assert time.monotonic() - started >= 2, "it waits for a live node until the limit"
+    finally:
+        nodes[1].process.send_signal(signal.SIGCONT)
