@@ -217,10 +217,8 @@ pub(crate) async fn authenticate_request(
             return problem.into_response();
         }
         request.extensions_mut().insert(caller.clone());
-        return run_detached(async move {
-            run_to_effect(&auth, &caller, declared, request, next).await
-        })
-        .await;
+        let run = async move { run_to_effect(&auth, &caller, declared, request, next).await };
+        return run_detached(run).await;
     }
     if declared.is_websocket
         && let Some(token) = offered_token(request.headers())
