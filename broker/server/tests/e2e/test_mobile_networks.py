@@ -202,7 +202,9 @@ class Bridge:
     def connections(self) -> set[tuple[str, str]]:
         """The client ID of each connection, and when it was opened."""
         clients = ok(self.cloud, "GET", "/clients")["data"]
-        return {(it["clientid"], it["connected_at"]) for it in clients if it["clientid"].startswith(f"skein:{self.name}:")}
+        return {
+            (it["clientid"], it["connected_at"]) for it in clients if it["clientid"].startswith(f"skein:{self.name}:")
+        }
 
     def forward_from_many_clients(self) -> None:
         for number in range(16):
