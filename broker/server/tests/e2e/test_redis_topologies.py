@@ -115,7 +115,9 @@ def test_sentinel_failover_is_followed(node: Start, start: Callable, tls: bool) 
 
     until(lambda: "slave" in sentinel.tell("SENTINEL", "REPLICAS", "users"), "found", 30, pause=0.1)
     master.stop()
-    until(lambda: replica.tell("ROLE").startswith("master"), "it is promoted", 60, pause=0.2)
+    # The promotion closes the replica's connections, so the sentinel is asked.
+    lookup, promoted = ("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "users"), [HOST, str(replica.port_for(tls))]
+    until(lambda: sentinel.tell(*lookup).split() == promoted, "it is promoted", 60, pause=0.2)
     replica.add_user("bob", "bob")
     until(lambda: code(broker, "bob") == 0, "the new master is used", 60, pause=0.2)
 
