@@ -117,7 +117,7 @@ impl Engine {
     ) -> Option<u32> {
         let (clients, info, rings) = (&mut self.clients, &self.info, &mut self.rings);
         let (mut check, first) = clients.check_fast(key, input, retained.is_some())?;
-        let allows = |it: TopicRef<'_>| check.allows(it);
+        let allows = check.topic_limits();
         let (current, filters) = self
             .router
             .current(first.topic, info, (first.qos, allows))?;

@@ -55,8 +55,9 @@ const PUBACK: u8 = 0x40;
 impl AckQueue {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
-            packets: VecDeque::new(),
-            bytes: VecDeque::new(),
+            // It is made for a packet, and growing from nothing costs more than allocating.
+            packets: VecDeque::with_capacity(4),
+            bytes: VecDeque::with_capacity(2 * PLAIN_ACK_BYTES as usize),
             publishes: 0,
             subscription_acks: 0,
             joined: 0,

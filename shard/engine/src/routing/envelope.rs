@@ -225,6 +225,14 @@ impl Encoded {
 
 /// Converts a byte offset or length to `u32`.
 #[inline]
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "`try_from` takes three times the instructions"
+)]
 pub(crate) fn index(position: usize) -> u32 {
-    u32::try_from(position).expect("one call of the engine makes less than 4 GiB of output")
+    assert!(
+        position >> u32::BITS == 0,
+        "one call of the engine makes less than 4 GiB of output"
+    );
+    position as u32
 }

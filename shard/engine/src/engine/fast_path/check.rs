@@ -140,10 +140,12 @@ impl Clients {
     }
 }
 
-impl FastCheck<'_> {
-    /// Whether a topic that is not in the route cache is within the limits on topics.
-    pub(super) fn allows(&self, topic: TopicRef<'_>) -> bool {
-        is_within_limits(topic.as_str(), &self.settings.mqtt)
+impl<'a> FastCheck<'a> {
+    /// The test whether a topic that is not in the route cache is within the limits on topics. It does not borrow `self`,
+    /// which would then have to be kept in memory.
+    pub(super) fn topic_limits(&self) -> impl FnOnce(TopicRef<'_>) -> bool + use<'a> {
+        let mqtt = &self.settings.mqtt;
+        move |topic| is_within_limits(topic.as_str(), mqtt)
     }
 
     /// Whether a message for stored sessions can be written now. QoS 2 may need a dedup record, which only the general path writes.
