@@ -185,6 +185,12 @@ fn a_connect_can_overtake_the_report_that_defers_a_will() {
     assert!(run.stats.overtaken_reports > 0);
 }
 
+/// In this seed, a device could return to its excluded leader through a node with an old map, while the proxy's report is merely late.
+#[test]
+fn a_proxy_gives_its_report_time_to_reach_a_deposed_leader() {
+    assert_eq!(run_permanent_fault(78, false).violation, None);
+}
+
 /// In these seeds, a node is failed and readmitted without ever getting a map that says so.
 #[test]
 fn a_node_that_has_missed_its_failure_voids_its_publishes() {

@@ -478,6 +478,7 @@ impl Engine {
             state.copy_requests.retry(&mut state.store);
             self.check_isolation(now);
             self.tick_hold(now, out);
+            self.end_deposed(now, out);
             if let Some(catch_up) = self.clients.cluster.catch_up_mut() {
                 catch_up.tick(self.cluster.replication().has_rejoined(), now);
             }

@@ -12,6 +12,9 @@ pub(crate) const PROXY_PAYLOAD_BYTES_MAX: usize = 1 << 20;
 /// Large payloads that a shard remembers, to share them between proxied connections. Full: the oldest is forgotten.
 pub(crate) const PROXY_PAYLOADS_MAX: usize = 16;
 
+/// How long a proxied client stays connected to a deposed leader that does not close it. At the limit, its own node does.
+pub(crate) const DEPOSED_LEADER_WAIT: Duration = Duration::from_millis(300);
+
 /// How long a proxied CONNECT waits for its leader after the connect timeout. Full: it is refused.
 pub(crate) const PROXY_OPEN_GRACE: Duration = Duration::from_secs(30);
 

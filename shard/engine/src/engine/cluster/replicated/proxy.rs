@@ -18,6 +18,7 @@ mod tunnels;
 use std::collections::{BTreeMap, VecDeque};
 
 use shard_replication::Channels;
+use wire_message::Instant;
 
 use self::codec::{ListenerIdentity, Request};
 use self::devices::Devices;
@@ -43,6 +44,8 @@ pub(crate) struct Proxy {
     tunnels: Tunnels,
     /// Proxied and tunneled connections that have lost their streams and are still to be ended, each at most once.
     lost: VecDeque<ConnectionKey>,
+    /// Proxied connections whose leader is deposed, and when they are ended unless it has done that.
+    deposed: BTreeMap<ConnectionKey, Instant>,
 }
 
 impl Proxy {
@@ -102,6 +105,7 @@ impl Cluster {
             proxy.proxied.remove(&key);
             proxy.devices.remove(key);
             proxy.wills.remove(&key);
+            proxy.deposed.remove(&key);
         }
         is_proxied
     }

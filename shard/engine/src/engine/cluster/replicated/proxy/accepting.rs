@@ -13,6 +13,7 @@ use crate::access::TransportInfo;
 use crate::clients::{Clients, Wait};
 use crate::engine::Engine;
 use crate::engine::cluster::TransportEvent;
+use crate::engine::cluster::replicated::limits::DEPOSED_LEADER_WAIT;
 use crate::engine::cluster::replicated::wills::WillUpdate;
 use crate::engine::receive::Step;
 use crate::interface::{MemoryPressure, Next, Output, Outputs};
@@ -242,13 +243,53 @@ impl Engine {
     }
 
     /// Ends the connections that this shard proxies to the former leaders of partitions.
+    ///
+    /// A connected client waits until its leader can have learned why. Otherwise it could return to that leader through a node
+    /// with an old map, which would be an ordinary takeover and publish its will.
     pub(in crate::engine::cluster) fn proxy_leaders_deposed(
         &mut self,
         moved: &BTreeSet<PartitionId>,
         now: Instant,
         out: &mut Outputs,
     ) {
-        self.end_proxied_to(|it| moved.contains(&it.partition), now, out);
+        let is_connected = |it: &Proxied| it.client == ClientState::Connected;
+        let Some((proxy, channels)) = self.cluster.proxy_mut() else {
+            return;
+        };
+        for (key, proxied) in &proxy.proxied {
+            if moved.contains(&proxied.partition) && is_connected(proxied) {
+                proxied
+                    .stream(*key)
+                    .request(&Request::Interrupted, channels);
+                proxy
+                    .deposed
+                    .entry(*key)
+                    .or_insert(now + DEPOSED_LEADER_WAIT);
+            }
+        }
+        self.end_proxied_to(
+            |it| moved.contains(&it.partition) && !is_connected(it),
+            now,
+            out,
+        );
+    }
+
+    /// Ends the connections that their deposed leaders have not closed in time.
+    pub(in crate::engine::cluster) fn end_deposed(&mut self, now: Instant, out: &mut Outputs) {
+        let Some((proxy, _)) = self.cluster.proxy_mut() else {
+            return;
+        };
+        for (key, _) in proxy.deposed.extract_if(.., |_, due| *due <= now) {
+            if let Some(proxied) = proxy
+                .proxied
+                .get_mut(&key)
+                .filter(|it| it.stage != Stage::Lost)
+            {
+                proxied.stage = Stage::Lost;
+                proxy.lost.push_back(key);
+            }
+        }
+        self.end_lost_streams(now, out);
     }
 
     pub(super) fn end_proxied_to(
