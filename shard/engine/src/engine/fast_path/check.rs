@@ -296,8 +296,20 @@ impl Session {
         if let Some(known) = known.filter(|_| !connection.reauthenticated) {
             return (known == Permission::Allow).then_some(DecisionReason::Cached);
         }
+        self.evaluate(&action, known, connection, acl)
+    }
+
+    /// The rest of [`Self::may_publish`], apart from it so that a cached decision does not pay for reading the identity.
+    #[inline(never)]
+    fn evaluate(
+        &self,
+        action: &AclAction<'_>,
+        known: Option<Permission>,
+        connection: &Connection,
+        acl: &Acl<'_>,
+    ) -> Option<DecisionReason> {
         let principal = self.who(connection, acl.listeners);
-        match acl.authorizer.policy().evaluate(&principal, &action) {
+        match acl.authorizer.policy().evaluate(&principal, action) {
             (Permission::Allow, _) if principal.grant.is_some_and(|grant| grant.superuser) => {
                 Some(DecisionReason::Superuser)
             }
