@@ -227,7 +227,7 @@ async fn change_once(
 ) -> Result<Response, Problem> {
     let local = call.local().await;
     if local.status() != StatusCode::NOT_FOUND {
-        return Ok(local);
+        return call.find_after(local, Coverage::COMPLETE).await;
     }
     if let Some(client) = client {
         // The search below reports the failure.

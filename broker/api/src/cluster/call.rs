@@ -387,6 +387,15 @@ impl Call {
     /// The response of the node that has the resource, as [`Coverage::choose`] selects it.
     pub(super) async fn find(&self, mut coverage: Coverage) -> Result<Response, Problem> {
         let local = coverage.search_locally(&self.broker, self.local()).await;
+        self.find_after(local, coverage).await
+    }
+
+    /// Like [`Self::find`], given this node's response.
+    pub(super) async fn find_after(
+        &self,
+        local: Response,
+        coverage: Coverage,
+    ) -> Result<Response, Problem> {
         if Certainty::of(local.status()).is_conclusive() {
             return Ok(local);
         }

@@ -51,6 +51,7 @@ def test_a_device_connects_to_any_node_as_soon_as_it_is_enrolled(start, tmp_path
     for number in range(6):
         [login] = enrol(nodes[number % 3], f"d{number}")
         assert connack(nodes[(number + 1) % 3], login) == 0
+    nodes[1].expect_log("shard_overloaded")
     suspend(nodes[1])
     try:
         started = time.monotonic()
