@@ -15,6 +15,9 @@ use crate::settings::StreamDefinition;
 /// The ID in a reader's position is the stream's ID plus the number of an epoch, which is below this.
 const EPOCH_END: u64 = 1 << 43;
 
+/// The epoch of a start beyond the end of the stream. A leader can't vouch for it, because a later one may have more messages.
+pub(super) const EPOCH_UNKNOWN: u64 = EPOCH_END - 1;
+
 #[derive(Debug, Default)]
 pub(super) struct Lifecycle {
     /// `None` until it is declared.
@@ -87,7 +90,8 @@ impl Lifecycle {
             return Resume::Reset(0);
         }
         let later = epochs.iter().find(|it| it.number > number);
-        let successor = later.or(epochs.last().filter(|it| it.number < number));
+        let is_future = |it: &&StreamEpoch| it.number < number && number != EPOCH_UNKNOWN;
+        let successor = later.or(epochs.last().filter(is_future));
         match successor.map_or(head.next, |it| it.first) {
             end if offset <= end => Resume::Intact,
             end if later.is_some() => Resume::Reset(end),

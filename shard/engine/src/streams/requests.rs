@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use store_model::{StreamChunk, StreamHead, StreamRecord, StreamScan, StreamStart};
 use wire_message::{Instant, Seed};
 
+use super::lifecycle::EPOCH_UNKNOWN;
 use super::limits::{HEARTBEAT, LEASE, PAGE_RECORDS_MAX};
 use super::matches::{MatchKey, Matches};
 use super::{Log, Replies, Requester};
@@ -334,7 +335,9 @@ impl Requests {
             return;
         }
         request.is_open = false;
-        let epoch = request.fetch.delivered.map_or(0, |_| self.epoch);
+        let is_beyond = next > log.head.next;
+        let epoch = if is_beyond { EPOCH_UNKNOWN } else { self.epoch };
+        let epoch = request.fetch.delivered.map_or(0, |_| epoch);
         let page = StreamPage {
             id: log.head.id.wrapping_add(epoch),
             records,
