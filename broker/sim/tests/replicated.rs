@@ -219,6 +219,20 @@ fn a_node_that_fails_while_it_starts_makes_its_devices_announce_themselves_again
     assert_eq!(run_replicated(357, false).violation, None);
 }
 
+/// In these seeds, a device is admitted without its leader's answer, and the will of its earlier connection is published afterwards.
+#[test]
+fn a_device_that_its_leader_has_missed_announces_itself_again() {
+    for seed in [462, 930] {
+        assert_eq!(run_replicated(seed, false).violation, None, "{seed}");
+    }
+}
+
+/// In this seed, a reader without a session resumes through a deposed leader, which lacks the newest messages.
+#[test]
+fn a_start_beyond_the_end_of_a_deposed_leader_is_no_reset() {
+    assert_eq!(run_replicated(134, false).violation, None);
+}
+
 /// In this seed, one of two nodes is cut off just after a third has joined, and then the leader that has its wills.
 #[test]
 fn a_node_that_is_cut_off_with_an_old_map_leaves_its_wills_to_the_leaders() {

@@ -74,12 +74,19 @@ impl Replicated {
         is_request: bool,
         clients: &Clients,
     ) -> [Option<Outgoing>; 2] {
-        if !self.store.is_loaded(self.partition_of(client.as_str())) {
+        let partition = self.partition_of(client.as_str());
+        if !self.store.is_loaded(partition) {
             return [None, None];
         }
         let committed = Sequence(clients.store.journal().durable_through());
         if !is_request && let Some(eviction) = self.will_copies.eviction_of(claim, committed) {
             return [None, Some(Outgoing::new(from, claim, eviction))];
+        }
+        if self.will_copies.has_missed(partition, claim, is_request) {
+            return [
+                None,
+                Some(Outgoing::new(from, claim, ClaimMessage::Evicted)),
+            ];
         }
         let session = clients.find(client.as_str());
         // A report finds a conflict only after both connections have been open, as when a node was cut off.

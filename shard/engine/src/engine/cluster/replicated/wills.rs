@@ -358,6 +358,9 @@ impl ReplicatedWills<'_> {
             self.clients.store.journal_mut().end_atomic();
             return;
         }
+        let time = self.clients.store.clock().at(self.clients.now);
+        let copies = &mut self.cluster.replication().will_copies;
+        copies.note_published(PartitionId(partition), id.client, time);
         let message = Arc::new(will.message_at(self.clients.now).to_message());
         let mut outbox = OutboxWriter {
             cluster: self.cluster,

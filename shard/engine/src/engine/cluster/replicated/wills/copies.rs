@@ -3,8 +3,8 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-use shard_replication::{Claim, ClaimMessage, ClaimTable, Member, PartitionId};
-use store_model::{DelayedKey, Sequence, StoredDelayed};
+use shard_replication::{Claim, ClaimMessage, ClaimNumber, ClaimTable, Member, PartitionId};
+use store_model::{DelayedKey, Sequence, StoredDelayed, UnixMillis};
 use wire_message::Instant;
 
 use super::update::{WillId, WillUpdate};
@@ -12,9 +12,14 @@ use super::update::{WillId, WillUpdate};
 /// The time for clients that have reconnected to be reported to a new leader.
 const CLAIMS_WAIT: Duration = Duration::from_secs(1);
 
+/// Published copies that are remembered. Full: one is forgotten, and its client can keep the will as its retained status.
+const PUBLISHED_MAX: usize = 1 << 16;
+
 #[derive(Debug, Default)]
 pub(crate) struct WillCopies {
     by_owner: BTreeMap<Member, Owner>,
+    /// When a client's copy was published, until its next claim.
+    published: BTreeMap<(PartitionId, u64), ClaimNumber>,
     paused_until: Option<Instant>,
 }
 
@@ -130,7 +135,36 @@ impl WillCopies {
         })
     }
 
+    pub(super) fn note_published(&mut self, partition: PartitionId, client: u64, now: UnixMillis) {
+        if self.published.len() >= PUBLISHED_MAX {
+            self.published.pop_first();
+        }
+        self.published
+            .insert((partition, client), ClaimNumber::default().next_at(now));
+    }
+
+    /// Whether a reported connection was open, but unknown here, when the will of the client's earlier one was published.
+    /// The client must then connect again, because it announces itself only once.
+    pub(crate) fn has_missed(
+        &mut self,
+        partition: PartitionId,
+        claim: Claim,
+        is_request: bool,
+    ) -> bool {
+        let key = (partition, claim.client);
+        let is_older = self
+            .published
+            .get(&key)
+            .is_some_and(|at| claim.number < *at);
+        // A late request is followed by a report, if its client has been admitted meanwhile.
+        if !(is_older && is_request) {
+            self.published.remove(&key);
+        }
+        is_older && !is_request
+    }
+
     pub(crate) fn unload(&mut self, lost: &BTreeSet<PartitionId>) {
+        self.published.retain(|(id, _), _| !lost.contains(id));
         let is_kept = |key: DelayedKey| {
             let partition = key.number.partition();
             partition.is_none_or(|id| !lost.contains(&PartitionId(id)))
@@ -191,7 +225,7 @@ impl Owner {
 #[cfg(test)]
 mod tests {
     use cluster_link::NodeId;
-    use shard_replication::{ClaimNumber, Endpoint, Incarnation};
+    use shard_replication::{Endpoint, Incarnation};
     use shard_session::Will;
     use store_model::{Due, Number};
     use wire_message::{ClientId, ShardId};
