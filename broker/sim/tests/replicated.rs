@@ -177,6 +177,12 @@ fn a_node_that_loses_large_packets_is_excluded_instead_of_its_peer() {
     }
 }
 
+/// In this seed, a connection that loses large packets carries none for a while.
+#[test]
+fn a_pause_between_losses_does_not_restart_their_count() {
+    assert_eq!(run_permanent_fault(98, false).violation, None);
+}
+
 /// In this seed, a device returns to its former leader through a node with an old map, while a lossy path holds back the proxy's report.
 #[test]
 fn a_connect_can_overtake_the_report_that_defers_a_will() {

@@ -40,7 +40,8 @@ impl FlapDetector {
 
     /// Records a lost connection. Those that are lost at about the same time count once.
     pub fn record_loss(&mut self, now: Duration) {
-        let recent = self.recent_losses(now);
+        // A connection hangs only from its next large packet, so the losses can be more than two timeouts apart.
+        let recent = self.losses_within(3, now);
         if recent == 0 || now >= self.lost_at + self.timeout * 4 / 5 {
             (self.losses, self.lost_at) = (recent.saturating_add(1), now);
         }
@@ -49,7 +50,7 @@ impl FlapDetector {
     /// Whether the node counts as unreachable even while all connections are open.
     #[must_use]
     pub fn is_flapping(&self, now: Duration) -> bool {
-        self.recent_losses(now) >= LOSSES_MIN
+        self.losses_within(2, now) >= LOSSES_MIN
     }
 
     /// Whether a connection to the node's current process was lost recently.
@@ -58,8 +59,8 @@ impl FlapDetector {
         self.losses > 0 && now < self.lost_at + self.timeout * LOSSY_TIMEOUTS
     }
 
-    fn recent_losses(&self, now: Duration) -> u8 {
-        if now < self.lost_at + self.timeout * 2 {
+    fn losses_within(&self, timeouts: u32, now: Duration) -> u8 {
+        if now < self.lost_at + self.timeout * timeouts {
             self.losses
         } else {
             0
@@ -93,6 +94,7 @@ mod tests {
         assert!(!after(&[19, 19, 20, 20]).is_flapping(now));
         assert!(!after(&[5, 17, 20]).is_flapping(now));
         assert!(!after(&[8, 11, 14]).is_flapping(now));
+        assert!(after(&[9, 16, 19]).is_flapping(now));
         let mut detector = after(&[12, 15, 18]);
         detector.set_incarnation(Incarnation(1));
         assert!(detector.is_flapping(now));

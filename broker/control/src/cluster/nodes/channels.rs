@@ -32,6 +32,8 @@ pub(super) struct Channels {
     pub(super) broken_since: Option<Instant>,
     /// The losses of both channels and links, timed from `created`.
     flaps: FlapDetector,
+    /// Whether all connections have been open since the last loss. One outage counts once, however many it breaks and replaces.
+    was_connected: bool,
     created: Instant,
 }
 
@@ -42,6 +44,7 @@ impl Default for Channels {
             handles: BTreeMap::new(),
             broken_since: None,
             flaps: FlapDetector::new(handshake::USER_TIMEOUT),
+            was_connected: false,
             created: Instant::now(),
         }
     }
@@ -49,7 +52,9 @@ impl Default for Channels {
 
 impl Channels {
     pub(super) fn record_loss(&mut self) {
-        self.flaps.record_loss(self.created.elapsed());
+        if core::mem::take(&mut self.was_connected) {
+            self.flaps.record_loss(self.created.elapsed());
+        }
     }
 
     pub(super) fn is_flapping(&self) -> bool {
@@ -129,6 +134,7 @@ impl Nodes {
             if node.channels.is_flapping() {
                 unreachable.insert(node.id);
             }
+            node.channels.was_connected |= is_connected;
             let since = &mut node.channels.broken_since;
             if is_connected {
                 *since = None;
