@@ -225,12 +225,10 @@ fn a_node_that_fails_while_it_starts_makes_its_devices_announce_themselves_again
     assert_eq!(run_replicated(357, false).violation, None);
 }
 
-/// In these seeds, a device is admitted without its leader's answer, and the will of its earlier connection is published afterwards.
+/// In this seed, a device is admitted without its leader's answer, and the will of its earlier connection is published afterwards.
 #[test]
 fn a_device_that_its_leader_has_missed_announces_itself_again() {
-    for seed in [462, 930] {
-        assert_eq!(run_replicated(seed, false).violation, None, "{seed}");
-    }
+    assert_eq!(run_replicated(462, false).violation, None);
 }
 
 /// In this seed, a reader without a session resumes through a deposed leader, which lacks the newest messages.

@@ -47,7 +47,8 @@ pub enum ClaimMessage {
     GrantedAfterEviction,
     /// From the leader: it hosts a session of the client, which only a CONNECT there can replace.
     Hosted,
-    /// From the leader: a later connection has the client ID, or the will has an uncommitted tombstone.
+    /// From the leader: a later connection has the client ID, the will has an uncommitted tombstone,
+    /// or an earlier will was published while this connection was unknown.
     Evicted,
     /// From the leader: the same, and it is too late for the will. The client is online again, or the tombstone is committed.
     Superseded,

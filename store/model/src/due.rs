@@ -14,6 +14,7 @@ use crate::UnixMillis;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Due {
     /// At the next start: the will of a connected clean session. Never in an outbox.
+    /// The lowest bit of its publisher is cleared once a cluster's node has retained it.
     OnRestart,
     /// As soon as it is committed, in the order of its outbox.
     Now(Forward),

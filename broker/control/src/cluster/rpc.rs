@@ -130,7 +130,7 @@ impl Rpc {
             .find(|member| member.id == node)
             .and_then(|member| member.address);
         let socket = TcpStream::connect(address.ok_or(io::ErrorKind::HostUnreachable)?).await?;
-        // Otherwise the kernel delivers an abandoned request when a network partition ends, even after this process has.
+        // Otherwise the kernel delivers an abandoned request when a network partition ends, even after this process has exited.
         // An old heartbeat would then make a crashed node look alive.
         SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
         let identity = self.nodes.identity(ShardId(0));

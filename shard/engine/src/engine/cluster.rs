@@ -50,7 +50,7 @@ use self::rpc::RpcSender;
 use self::ticker::{TICK, Ticker};
 use super::Engine;
 use crate::clients::TimerId;
-use crate::interface::{NotRetained, Outputs};
+use crate::interface::{NotRetained, Outputs, Retaining};
 use crate::settings::ShardInfo;
 
 pub(crate) use self::interface::{RetainedEvent, SessionEvent, ShardEvent, TransportEvent};
@@ -240,6 +240,7 @@ impl Engine {
     fn check_recovered_will(
         &mut self,
         will: &Message,
+        retaining: Retaining,
         now: Instant,
         out: &mut Outputs,
     ) -> Result<(), NotRetained> {
@@ -256,10 +257,15 @@ impl Engine {
         {
             return Err(NotRetained::Fetching);
         }
+        let is_later = |last: &Message| {
+            if retaining == Retaining::RetainedWill {
+                last.payload() != will.payload()
+            } else {
+                last.received_at() > restored_until
+            }
+        };
         match self.retained.messages().get(will.topic(), now) {
-            Some(last)
-                if last.publisher() == will.publisher() && last.received_at() > restored_until =>
-            {
+            Some(last) if last.publisher() == will.publisher() && is_later(last) => {
                 Err(NotRetained::Superseded)
             }
             Some(_) | None => Ok(()),

@@ -29,6 +29,7 @@ use crate::persistence::Watermarks;
 use crate::routing::PinnedRoute;
 use crate::rules::Publisher;
 
+pub(super) use self::retain::NOT_RETAINED;
 pub(crate) use self::retain::RetainHandler;
 
 #[derive(Debug)]

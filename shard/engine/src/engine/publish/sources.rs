@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use shard_session::Will;
 use store_model::{Number, StoredDelayed};
-use wire_message::{Expiry, Instant, Message, MessageRef, Qos, TopicRef};
+use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
 
 use super::delayed::{DELAY_PREFIX, DelayError, DelayedMessage};
+use super::internal::NOT_RETAINED;
 use super::job::Job;
 use super::route::Scope;
 use crate::clients::{API_CLIENT, EventClient};
@@ -28,6 +29,7 @@ impl Engine {
         let message = MessageRef {
             expiry: lifetime.map_or(Expiry::NEVER, |lifetime| Expiry::at(now + lifetime)),
             received_at: now,
+            publisher: PublisherId(recorded.publisher.0 | NOT_RETAINED),
             ..recorded
         };
         let item = self.stored_publisher().publish_stored(
@@ -35,7 +37,12 @@ impl Engine {
             stored.key,
             Scope::All,
         );
-        self.internal.mark_will(item, Retaining::RecoveredWill);
+        let retaining = if recorded.publisher.0 & NOT_RETAINED == 0 {
+            Retaining::RetainedWill
+        } else {
+            Retaining::RecoveredWill
+        };
+        self.internal.mark_will(item, retaining);
     }
 
     /// Publishes a session's will and forgets it, \[v5 3.1.2-8\], \[v5 3.1.2-10\].

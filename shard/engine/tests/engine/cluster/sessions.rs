@@ -214,6 +214,38 @@ fn a_recovered_will_does_not_replace_what_its_client_retained_elsewhere() {
 }
 
 #[test]
+fn a_will_that_is_recovered_twice_does_not_follow_a_later_status() {
+    for (is_back, expected) in [(true, "online again"), (false, "offline")] {
+        let mut nodes = Nodes::new(&[1, 1]);
+        let (watcher, _) = nodes.connect_clean(1, "watcher");
+        nodes.subscribe(1, watcher, "state", Qos::AtLeastOnce);
+        // Without a map, the will has no copy. Once it is recovered, it is retained but not routed.
+        nodes.partitions.lagging.insert(0);
+        nodes.restart(0);
+        nodes.brokers[0].connect(&device(true));
+        nodes.advance(5 * SECOND);
+        nodes.restart(0);
+        nodes.advance(3 * SECOND);
+        if is_back {
+            let client = nodes.brokers[1].connect(&device(true));
+            nodes.brokers[1].send(client, &retained("state", "online again"));
+            nodes.advance(3 * SECOND);
+        }
+        nodes.partitions.lagging.clear();
+        nodes.restart(0);
+        nodes.advance(5 * SECOND);
+        let statuses = nodes.receive(1, watcher);
+        assert_eq!(statuses.last().map(String::as_str), Some(expected));
+        for node in 0..2 {
+            let (late, _) = nodes.connect_clean(node, &format!("late{node}"));
+            nodes.brokers[node].send_subscribe(late, &["state"]);
+            nodes.advance(SECOND);
+            assert_eq!(nodes.brokers[node].payloads(late), [expected]);
+        }
+    }
+}
+
+#[test]
 fn a_will_precedes_what_its_client_sends_to_another_node() {
     let mut nodes = Nodes::new(&[2, 2]);
     let (watcher, _) = nodes.connect_clean(1, "watcher");

@@ -222,8 +222,11 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> Result<(), NotRetained> {
-        if retaining == Retaining::RecoveredWill {
-            return self.check_recovered_will(message, now, out);
+        if matches!(
+            retaining,
+            Retaining::RecoveredWill | Retaining::RetainedWill
+        ) {
+            return self.check_recovered_will(message, retaining, now, out);
         }
         let state = self.cluster.replicated.as_ref();
         let state = state.filter(|_| retaining == Retaining::Client);

@@ -82,7 +82,10 @@ impl Replicated {
         if !is_request && let Some(eviction) = self.will_copies.eviction_of(claim, committed) {
             return [None, Some(Outgoing::new(from, claim, eviction))];
         }
-        if self.will_copies.has_missed(partition, claim, is_request) {
+        if self
+            .will_copies
+            .has_missed(partition, claim, is_request, clients.now)
+        {
             return [
                 None,
                 Some(Outgoing::new(from, claim, ClaimMessage::Evicted)),

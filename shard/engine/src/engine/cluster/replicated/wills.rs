@@ -12,7 +12,7 @@ use shard_replication::{Member, PartitionId};
 use store_model::{DelayedKey, Due, Forward, Operation, StoredDelayed};
 use wire_message::{Instant, Message, PublisherId};
 
-use self::copies::{Presence, WillRecord};
+use self::copies::{PUBLISHED_LIFE, Presence, WillRecord};
 use super::Replicated;
 use super::limits::{WILL_COPIES_PER_RETRY_MAX, WILL_SCAN_PER_TICK_MAX};
 use super::readiness::Stage;
@@ -359,8 +359,10 @@ impl ReplicatedWills<'_> {
             return;
         }
         let time = self.clients.store.clock().at(self.clients.now);
-        let copies = &mut self.cluster.replication().will_copies;
-        copies.note_published(PartitionId(partition), id.client, time);
+        let state = self.cluster.replication();
+        let until = self.clients.now + state.settings.failover_timeout + PUBLISHED_LIFE;
+        let copies = &mut state.will_copies;
+        copies.note_published(PartitionId(partition), id.client, time, until);
         let message = Arc::new(will.message_at(self.clients.now).to_message());
         let mut outbox = OutboxWriter {
             cluster: self.cluster,

@@ -4,7 +4,8 @@ use core::time::Duration;
 use std::sync::Arc;
 
 use shard_topics::TopicKey;
-use wire_message::{Instant, Message};
+use store_model::{Due, Operation};
+use wire_message::{Instant, Message, MessageRef, PublisherId};
 
 use super::Ready;
 use crate::clients::{TimerId, Timers};
@@ -17,6 +18,9 @@ use crate::settings::ShardInfo;
 
 /// How long a recovered will waits while its topic is fetched from other nodes.
 const FETCH_RETRY: Duration = Duration::from_millis(250);
+
+/// The bit that is set in the [`PublisherId`] of every client. The record of a will lacks it once the will has been retained.
+pub(in crate::engine::publish) const NOT_RETAINED: u64 = 1;
 
 /// Runs the retain step of internal publishes.
 pub(crate) struct RetainHandler<'a> {
@@ -77,7 +81,10 @@ impl RetainHandler<'_> {
         now: Instant,
     ) -> bool {
         let waits = match stored {
-            Ok(waits) => waits,
+            Ok(waits) => {
+                self.note_will_retained(key, &waits);
+                waits
+            }
             // There is no publisher to reject, so current subscribers still get the message.
             Err(
                 NotRetained::Full
@@ -108,5 +115,34 @@ impl RetainHandler<'_> {
             item.waits.join(&waits);
         }
         true
+    }
+
+    /// Marks the record of a recovered will once its retained copy is durable. In a cluster, its deliveries can take long, and
+    /// after another restart it would replace what its client has retained elsewhere meanwhile.
+    fn note_will_retained(&mut self, key: InternalKey, waits: &Watermarks) {
+        if let Some(item) = self.internal.items.get(key)
+            && item.will == Some(Retaining::RecoveredWill)
+            && self.info.versions.is_in_cluster()
+            && let [
+                Operation::DropDelayed {
+                    due: due @ Due::OnRestart,
+                    number,
+                },
+            ] = item.after[..]
+        {
+            let marked = MessageRef {
+                publisher: PublisherId(item.message.publisher().0 & !NOT_RETAINED),
+                ..(*item.message).as_ref()
+            };
+            let message = Arc::new(marked.to_message());
+            // The deletion of the record waits for at least as much, so it comes later.
+            let waits = waits.clone().without(self.info.shard);
+            let rewrite = Operation::Delay {
+                number,
+                due,
+                message,
+            };
+            self.store.write_after(waits, vec![rewrite]);
+        }
     }
 }

@@ -15,11 +15,15 @@ const CLAIMS_WAIT: Duration = Duration::from_secs(1);
 /// Published copies that are remembered. Full: one is forgotten, and its client can keep the will as its retained status.
 const PUBLISHED_MAX: usize = 1 << 16;
 
+/// How long they are remembered, beyond the failover timeout. A node that reports its clients later than that has been absent, and reconnects them itself.
+pub(super) const PUBLISHED_LIFE: Duration = Duration::from_secs(30);
+
 #[derive(Debug, Default)]
 pub(crate) struct WillCopies {
     by_owner: BTreeMap<Member, Owner>,
-    /// When a client's copy was published, until its next claim.
-    published: BTreeMap<(PartitionId, u64), ClaimNumber>,
+    /// When a client's copy was published, and until when that matters. A later connection's claim removes the entry.
+    published: BTreeMap<(PartitionId, u64), (ClaimNumber, Instant)>,
+    published_until: Instant,
     paused_until: Option<Instant>,
 }
 
@@ -135,12 +139,19 @@ impl WillCopies {
         })
     }
 
-    pub(super) fn note_published(&mut self, partition: PartitionId, client: u64, now: UnixMillis) {
+    pub(super) fn note_published(
+        &mut self,
+        partition: PartitionId,
+        client: u64,
+        time: UnixMillis,
+        until: Instant,
+    ) {
         if self.published.len() >= PUBLISHED_MAX {
             self.published.pop_first();
         }
-        self.published
-            .insert((partition, client), ClaimNumber::default().next_at(now));
+        let number = ClaimNumber::default().next_at(time);
+        self.published.insert((partition, client), (number, until));
+        self.published_until = until;
     }
 
     /// Whether a reported connection was open, but unknown here, when the will of the client's earlier one was published.
@@ -150,14 +161,15 @@ impl WillCopies {
         partition: PartitionId,
         claim: Claim,
         is_request: bool,
+        now: Instant,
     ) -> bool {
         let key = (partition, claim.client);
         let is_older = self
             .published
             .get(&key)
-            .is_some_and(|at| claim.number < *at);
-        // A late request is followed by a report, if its client has been admitted meanwhile.
-        if !(is_older && is_request) {
+            .is_some_and(|(number, until)| claim.number < *number && now < *until);
+        // A late request is followed by a report, if its client has been admitted meanwhile. A report is repeated if the answer is lost.
+        if !is_older {
             self.published.remove(&key);
         }
         is_older && !is_request
@@ -192,6 +204,9 @@ impl WillCopies {
         limit: usize,
         now: Instant,
     ) -> Vec<(WillRecord, Presence)> {
+        if now >= self.published_until {
+            self.published.clear();
+        }
         let (mut due, is_open) = (Vec::new(), self.are_claims_reported(now));
         for (member, owner) in &mut self.by_owner {
             let (presence, since) = (presence(*member), owner.unreachable_since.unwrap_or(now));
@@ -292,6 +307,22 @@ mod tests {
         assert_eq!(
             [4, 5].map(|it| copies.eviction_of(claim, Sequence(it))),
             [Some(ClaimMessage::Evicted), Some(ClaimMessage::Superseded)]
+        );
+    }
+
+    #[test]
+    fn a_missed_connection_is_evicted_at_each_report_for_a_limited_time() {
+        let (mut copies, partition) = (WillCopies::default(), PartitionId(0));
+        let (early, late) = (Instant::ZERO, Instant::ZERO + PUBLISHED_LIFE);
+        copies.note_published(partition, CLIENT, UnixMillis(1_000), late);
+        let claim = Claim {
+            client: CLIENT,
+            number: ClaimNumber::default().next_at(UnixMillis(999)),
+        };
+        let claims = [(true, early), (false, early), (false, early), (false, late)];
+        assert_eq!(
+            claims.map(|(is_request, now)| copies.has_missed(partition, claim, is_request, now)),
+            [false, true, true, false]
         );
     }
 
