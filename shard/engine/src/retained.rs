@@ -94,8 +94,8 @@ impl RetainedStore {
         counters: &mut Counters,
         now: Instant,
     ) -> (Result<(), NotRetained>, Option<RetainedChange<'a>>) {
-        if retaining == Retaining::Repeated {
-            if self.has_later_value(message, now) {
+        if matches!(retaining, Retaining::Repeated | Retaining::RetainedWill) {
+            if retaining == Retaining::RetainedWill || self.has_later_value(message, now) {
                 return (Ok(()), None);
             }
             // It has been delivered, so it is too late to refuse it.

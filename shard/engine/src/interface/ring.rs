@@ -259,7 +259,7 @@ pub enum Retaining {
     /// A will recovered after a restart. Like [`Self::Internal`], unless its client has since
     /// published to the topic.
     RecoveredWill,
-    /// A recovered will that was retained before the last restart already, so any other value from its client is later.
+    /// A recovered will that was retained before the last restart already. It is not written again, and any other value from its client is later.
     RetainedWill,
     /// A QoS 2 PUBLISH that was delivered before a crash, with the time of its first arrival. Like [`Self::Internal`], unless the
     /// topic has a later value.

@@ -214,8 +214,13 @@ fn a_recovered_will_does_not_replace_what_its_client_retained_elsewhere() {
 }
 
 #[test]
-fn a_will_that_is_recovered_twice_does_not_follow_a_later_status() {
-    for (is_back, expected) in [(true, "online again"), (false, "offline")] {
+fn a_will_that_is_recovered_twice_does_not_replace_a_later_status() {
+    for (status, delivered, kept) in [
+        (Some("online again"), "online again", &["online again"][..]),
+        (None, "offline", &["offline"]),
+        // A deletion has no publisher, so the will is late. But it is not retained again.
+        (Some(""), "offline", &[]),
+    ] {
         let mut nodes = Nodes::new(&[1, 1]);
         let (watcher, _) = nodes.connect_clean(1, "watcher");
         nodes.subscribe(1, watcher, "state", Qos::AtLeastOnce);
@@ -226,21 +231,21 @@ fn a_will_that_is_recovered_twice_does_not_follow_a_later_status() {
         nodes.advance(5 * SECOND);
         nodes.restart(0);
         nodes.advance(3 * SECOND);
-        if is_back {
+        if let Some(status) = status {
             let client = nodes.brokers[1].connect(&device(true));
-            nodes.brokers[1].send(client, &retained("state", "online again"));
+            nodes.brokers[1].send(client, &retained("state", status));
             nodes.advance(3 * SECOND);
         }
         nodes.partitions.lagging.clear();
         nodes.restart(0);
         nodes.advance(5 * SECOND);
         let statuses = nodes.receive(1, watcher);
-        assert_eq!(statuses.last().map(String::as_str), Some(expected));
+        assert_eq!(statuses.last().map(String::as_str), Some(delivered));
         for node in 0..2 {
             let (late, _) = nodes.connect_clean(node, &format!("late{node}"));
             nodes.brokers[node].send_subscribe(late, &["state"]);
             nodes.advance(SECOND);
-            assert_eq!(nodes.brokers[node].payloads(late), [expected]);
+            assert_eq!(nodes.brokers[node].payloads(late), kept);
         }
     }
 }
