@@ -17,6 +17,8 @@ pub struct FlapDetector {
     incarnation: Option<Incarnation>,
     losses: u8,
     lost_at: Duration,
+    /// Whether all connections have been open since the last loss.
+    was_connected: bool,
 }
 
 impl FlapDetector {
@@ -28,6 +30,7 @@ impl FlapDetector {
             incarnation: None,
             losses: 0,
             lost_at: Duration::ZERO,
+            was_connected: false,
         }
     }
 
@@ -38,8 +41,16 @@ impl FlapDetector {
         }
     }
 
-    /// Records a lost connection. Those that are lost at about the same time count once.
+    /// Records that all connections to the node are open, which ends an outage.
+    pub const fn record_connected(&mut self) {
+        self.was_connected = true;
+    }
+
+    /// Records a lost connection. An outage counts once, however many it breaks, and so do outages at about the same time.
     pub fn record_loss(&mut self, now: Duration) {
+        if !core::mem::take(&mut self.was_connected) {
+            return;
+        }
         // A connection hangs only from its next large packet, so the losses can be more than two timeouts apart.
         let recent = self.losses_within(3, now);
         if recent == 0 || now >= self.lost_at + self.timeout * 4 / 5 {
@@ -76,6 +87,7 @@ mod tests {
         let mut detector = FlapDetector::new(Duration::from_secs(3));
         detector.set_incarnation(Incarnation(1));
         for at in losses_s {
+            detector.record_connected();
             detector.record_loss(Duration::from_secs(*at));
         }
         detector
@@ -86,6 +98,15 @@ mod tests {
         assert!(!after(&[]).is_lossy(Duration::ZERO));
         assert!(after(&[0]).is_lossy(Duration::from_secs(3 * 129)));
         assert!(!after(&[0]).is_lossy(Duration::from_hours(1)));
+    }
+
+    #[test]
+    fn the_losses_of_one_outage_count_once() {
+        let mut detector = after(&[12]);
+        for at in [15, 18] {
+            detector.record_loss(Duration::from_secs(at));
+        }
+        assert!(!detector.is_flapping(Duration::from_secs(20)));
     }
 
     #[test]

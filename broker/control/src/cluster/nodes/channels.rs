@@ -32,8 +32,6 @@ pub(super) struct Channels {
     pub(super) broken_since: Option<Instant>,
     /// The losses of both channels and links, timed from `created`.
     flaps: FlapDetector,
-    /// Whether all connections have been open since the last loss. One outage counts once, however many it breaks and replaces.
-    was_connected: bool,
     created: Instant,
 }
 
@@ -44,7 +42,6 @@ impl Default for Channels {
             handles: BTreeMap::new(),
             broken_since: None,
             flaps: FlapDetector::new(handshake::USER_TIMEOUT),
-            was_connected: false,
             created: Instant::now(),
         }
     }
@@ -52,9 +49,7 @@ impl Default for Channels {
 
 impl Channels {
     pub(super) fn record_loss(&mut self) {
-        if core::mem::take(&mut self.was_connected) {
-            self.flaps.record_loss(self.created.elapsed());
-        }
+        self.flaps.record_loss(self.created.elapsed());
     }
 
     pub(super) fn is_flapping(&self) -> bool {
@@ -134,10 +129,10 @@ impl Nodes {
             if node.channels.is_flapping() {
                 unreachable.insert(node.id);
             }
-            node.channels.was_connected |= is_connected;
             let since = &mut node.channels.broken_since;
             if is_connected {
                 *since = None;
+                node.channels.flaps.record_connected();
             } else if since.get_or_insert_with(Instant::now).elapsed() >= duration {
                 unreachable.insert(node.id);
             }

@@ -171,6 +171,7 @@ impl Node {
             let is_reachable = network.reaches(own, peer.process);
             if self.is_connected(peer.process) {
                 self.peers[index].connected_at = now;
+                self.peers[index].flaps.record_connected();
             } else if is_reachable && peer.state == State::Up {
                 self.dial(peer.process, network, context);
             }
