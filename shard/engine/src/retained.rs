@@ -94,8 +94,11 @@ impl RetainedStore {
         counters: &mut Counters,
         now: Instant,
     ) -> (Result<(), NotRetained>, Option<RetainedChange<'a>>) {
-        if matches!(retaining, Retaining::Repeated | Retaining::RetainedWill) {
-            if retaining == Retaining::RetainedWill || self.has_later_value(message, now) {
+        if retaining == Retaining::RetainedWill {
+            return (Ok(()), None);
+        }
+        if retaining == Retaining::Repeated {
+            if self.has_later_value(message, now) {
                 return (Ok(()), None);
             }
             // It has been delivered, so it is too late to refuse it.

@@ -29,8 +29,8 @@ use crate::persistence::Watermarks;
 use crate::routing::PinnedRoute;
 use crate::rules::Publisher;
 
-pub(super) use self::retain::NOT_RETAINED;
 pub(crate) use self::retain::RetainHandler;
+pub(super) use self::retain::read_mark;
 
 #[derive(Debug)]
 struct InternalPublish {

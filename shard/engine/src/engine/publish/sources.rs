@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use shard_session::Will;
 use store_model::{Number, StoredDelayed};
-use wire_message::{Expiry, Instant, Message, MessageRef, PublisherId, Qos, TopicRef};
+use wire_message::{Expiry, Instant, Message, MessageRef, Qos, TopicRef};
 
 use super::delayed::{DELAY_PREFIX, DelayError, DelayedMessage};
-use super::internal::NOT_RETAINED;
+use super::internal::read_mark;
 use super::job::Job;
 use super::route::Scope;
 use crate::clients::{API_CLIENT, EventClient};
@@ -26,10 +26,11 @@ impl Engine {
         // The expiry interval counts from publication, not from CONNECT.
         let end = recorded.expiry.instant();
         let lifetime = end.map(|end| end.since(recorded.received_at));
+        let (publisher, retaining) = read_mark(recorded.publisher);
         let message = MessageRef {
             expiry: lifetime.map_or(Expiry::NEVER, |lifetime| Expiry::at(now + lifetime)),
             received_at: now,
-            publisher: PublisherId(recorded.publisher.0 | NOT_RETAINED),
+            publisher,
             ..recorded
         };
         let item = self.stored_publisher().publish_stored(
@@ -37,11 +38,6 @@ impl Engine {
             stored.key,
             Scope::All,
         );
-        let retaining = if recorded.publisher.0 & NOT_RETAINED == 0 {
-            Retaining::RetainedWill
-        } else {
-            Retaining::RecoveredWill
-        };
         self.internal.mark_will(item, retaining);
     }
 

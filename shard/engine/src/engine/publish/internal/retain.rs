@@ -20,7 +20,24 @@ use crate::settings::ShardInfo;
 const FETCH_RETRY: Duration = Duration::from_millis(250);
 
 /// The bit that is set in the [`PublisherId`] of every client. The record of a will lacks it once the will has been retained.
-pub(in crate::engine::publish) const NOT_RETAINED: u64 = 1;
+const NOT_RETAINED: u64 = 1;
+
+/// The publisher that the record of a retained will names.
+const fn mark_retained(publisher: PublisherId) -> PublisherId {
+    PublisherId(publisher.0 & !NOT_RETAINED)
+}
+
+/// The publisher of a will, and how to retain it, from the publisher that its record names.
+pub(in crate::engine::publish) const fn read_mark(
+    recorded: PublisherId,
+) -> (PublisherId, Retaining) {
+    let retaining = if recorded.0 & NOT_RETAINED == 0 {
+        Retaining::RetainedWill
+    } else {
+        Retaining::RecoveredWill
+    };
+    (PublisherId(recorded.0 | NOT_RETAINED), retaining)
+}
 
 /// Runs the retain step of internal publishes.
 pub(crate) struct RetainHandler<'a> {
@@ -131,7 +148,7 @@ impl RetainHandler<'_> {
             ] = item.after[..]
         {
             let marked = MessageRef {
-                publisher: PublisherId(item.message.publisher().0 & !NOT_RETAINED),
+                publisher: mark_retained(item.message.publisher()),
                 ..(*item.message).as_ref()
             };
             let message = Arc::new(marked.to_message());
