@@ -1,4 +1,4 @@
-"""Runs the Autobahn test suite against a server that echoes bytes, such as the example `echo`.
+"""Runs the Autobahn test suite against a server that echoes bytes, such as the example `websocket_echo`.
 
 MQTT over WebSocket has neither text nor boundaries of messages. So the suite sends binary frames where it
 would send text, and joins what comes back before it compares. Left out are the cases about UTF-8 (6),

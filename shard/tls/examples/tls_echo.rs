@@ -2,7 +2,7 @@
 //!
 //! ```sh
 //! scripts/dev-certs /tmp/certs
-//! cargo run -p shard-tls --example echo -- /tmp/certs
+//! cargo run -p shard-tls --example tls_echo -- /tmp/certs
 //! ```
 //!
 //! It says which port it has, and how to reach it. After `dev-certs --sm` it also serves RFC 8998 and TLCP.

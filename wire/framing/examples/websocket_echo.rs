@@ -1,6 +1,6 @@
 //! A WebSocket echo server, for third-party clients and test suites.
 //!
-//! `echo [ADDRESS]` prints its address, by default a free loopback port. It accepts the `mqtt`
+//! `websocket_echo [ADDRESS]` prints its address, by default a free loopback port. It accepts the `mqtt`
 //! subprotocol or none, and supports compression. Like a broker, it does not preserve message
 //! boundaries.
 #![expect(clippy::print_stdout, reason = "a program, not a library")]
