@@ -117,6 +117,8 @@ def test_a_node_with_more_shards_than_the_cluster_has_partitions_says_so(
     start: Start, tmp_path: Path, idle: Broker
 ) -> None:
     (first,) = form(start, tmp_path, idle, {"cluster.partitions": 2}, shards=(1,))
+    # The other node can register before it has seen the map, and its shards then count.
+    first.expect_log("partitions_too_few")
     settings = {key: first.settings[key] for key in ("cluster.key_file", "cluster.seeds")}
     settings |= {"node.name": "other", "node.shards": 3, "cluster.bind": f"{HOST}:{free_port()}"}
     other = start(settings, ready=False)
