@@ -244,8 +244,10 @@ test("the audit log shows another node's denials, also when that node is down", 
   await expect(second.connect({ clientId: "meter" })).rejects.toThrow();
   await expect.poll(async () => (await second.api("GET", "/audit?kind=denial")).data.length).toBe(1);
   await expect.poll(async () => (await first.api("GET", "/audit?kind=denial")).data.length).toBe(1);
+  // It creates a user, which needs both nodes.
+  await open(page, first, "/audit");
   await second.kill();
-  await open(page, first, "/audit?tab=denial");
+  await page.goto(`${first.url}/audit?tab=denial`);
   await expect(page.getByRole("row", { name: "meter" })).toContainText("n1");
   await field(page, "All nodes").selectOption("n1");
   await expect(page.locator(".card").getByRole("alert")).toBeVisible();

@@ -54,5 +54,5 @@ test("the overview shows usage against limits, and what waits for a bridge", asy
   await page.route("**/api/v5/nodes", (route) => route.fulfill({ json }));
   await expect(card).toContainText("Disk100%No room leftFullest node: full");
   await expect(card).toContainText("Unknown for old");
-  await expect(page.getByRole("row", { name: /^old/ })).toContainText(/Running.*MiB–/);
+  await expect(page.getByRole("row", { name: /^old/ })).toContainText(/Running.*MiB resident–/);
 });
