@@ -14,7 +14,7 @@ import pytest
 import old_cluster
 import test_bridge_http
 import wire
-from bridges import ok, rule
+from bridges import await_metrics, ok, republish, rule
 from broker import HOST, Broker, free_port, until
 from old_cluster import DEVICES, EVE, FOREVER
 from replicated import SMALL, status, store_session, wait_for_partitions, wait_until_settled
@@ -55,9 +55,26 @@ def assert_level_2_records(node: Broker) -> None:
     assert stored(node, "/queue/failing") == [b"dead"]
 
 
+def add_level_4_records(node: Broker) -> None:
+    """Adds what the samples have from 0.7.0 on: the dead letter of a rule, and the setting that keeps it."""
+    ok(node, "PUT", "/configs", {"rule_engine.dead_letter_ttl": "infinity"})
+    rule(node, 'SELECT payload.n AS payload FROM "json"', republish("parsed"), name="parse")
+    assert node.client("p", **EVE).publish("json", "{", 1).code < 0x80
+    await_metrics(node, "/rules/parse", {"dead_letters": 1})
+
+
+def assert_level_4_records(node: Broker) -> None:
+    await_metrics(node, "/rules/parse", {"dead_letters": 1})
+    watcher = subscriber(node, "parsed", **EVE)
+    ok(node, "PUT", "/rules/parse", {"sql": 'SELECT payload FROM "json"'})
+    assert ok(node, "POST", "/rules/parse/dead_letters/replay") == {"count": 1, "remaining": 0}
+    assert watcher.payloads(1) == [b"{"]
+
+
 def fill(node):
     ok(node, "POST", "/authentication/password_based:built_in_database/users", {"user_id": "eve", "password": "x"})
     add_level_2_records(node)
+    add_level_4_records(node)
     kept = {"data_retention_period": "infinity"}
     declare(node, **kept)
     declare(node, name="last", is_lastvalue=True, **kept)
@@ -94,7 +111,7 @@ def standalone(settings, folder):
     return own | {"node.data_dir": str(folder / "single")}
 
 
-@pytest.mark.parametrize("version", ["0.3.0", "0.4.0", "0.5.0", "0.6.0"])
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"])
 def test_the_directories_of_a_killed_cluster_open_under_their_partition_map(start, tmp_path, target, version):
     target.start()
     settings = old_cluster.unpack(version, tmp_path, target.url)
@@ -103,6 +120,8 @@ def test_the_directories_of_a_killed_cluster_open_under_their_partition_map(star
     assert_filled(nodes[0], target, leaders_have_moved=True)
     if version != "0.3.0":
         assert_level_2_records(nodes[0])
+    if version == "0.7.0":
+        assert_level_4_records(nodes[0])
     assert not any("import_started" in it.log() for it in nodes)
 
 
@@ -166,7 +185,7 @@ def test_an_archive_is_restored(start, idle, tmp_path, target, archive):
     assert_filled(start(standalone(settings[0], tmp_path)), target)
 
 
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0", "0.7.0"])
 @pytest.mark.parametrize("archive", ["n0.skein", "single.skein"])
 def test_an_archive_with_level_2_records_is_restored(start, idle, tmp_path, target, archive, release):
     target.start()
@@ -176,6 +195,8 @@ def test_an_archive_with_level_2_records_is_restored(start, idle, tmp_path, targ
     node = start(standalone(settings[0], tmp_path))
     assert_filled(node, target)
     assert_level_2_records(node)
+    if release == "0.7.0":
+        assert_level_4_records(node)
 
 
 def write(version, folder):
