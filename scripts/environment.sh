@@ -32,7 +32,7 @@ locked_version() {
 
 # Where `setup` puts the RocksDB that it compiles from source. The name has its Cargo features, so that a change rebuilds it.
 source_rocksdb() {
-    printf '%s\n' "$TOOLS/rocksdb/$(locked_version librocksdb-sys)-lz4${CARGO_BUILD_TARGET:+-$CARGO_BUILD_TARGET}"
+    printf '%s\n' "$TOOLS/rocksdb/$(locked_version librocksdb-sys)-source${CARGO_BUILD_TARGET:+-$CARGO_BUILD_TARGET}"
 }
 
 host_triple() {

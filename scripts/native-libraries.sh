@@ -27,8 +27,9 @@ ensure_source_rocksdb() {
             sed -n '/"build-script-executed","package_id":"[^"]*librocksdb-sys@/s/.*"out_dir":"\([^"]*\)".*/\1/p'
     ) || fail "RocksDB could not be compiled, see above"
     # A linker script for `-lrocksdb`. That follows the lz4-sys crate on the command line, and GNU ld does not look back.
+    # The C++ library is static, because the compiler's may be newer than that of the system that runs a package.
     mkdir -p "$(source_rocksdb)"
-    echo 'GROUP(-l:librocksdb.a -l:liblz4.a)' >"$(source_rocksdb)/librocksdb.so"
+    echo 'GROUP(-l:librocksdb.a -l:liblz4.a -l:libstdc++.a)' >"$(source_rocksdb)/librocksdb.so"
     keep_library "$made/librocksdb.a" "$(source_rocksdb)"
 }
 

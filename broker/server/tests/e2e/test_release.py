@@ -88,8 +88,9 @@ def test_the_debian_package_and_the_image_have_the_program_of_the_tarball(releas
     architecture, image = ARCHITECTURES[machine], tmp_path / "image"
     package = release / f"skein_{VERSION}-1_{architecture}.deb"
     fields = run("dpkg-deb", "--field", package)
-    for part in (f"Architecture: {architecture}", "libc6 (>= ", "libssl3", "libstdc++6 (>= "):
+    for part in (f"Architecture: {architecture}", "libc6 (>= ", "libssl3"):
         assert part in fields
+    assert "libstdc++" not in fields
     run("dpkg-deb", "--extract", package, tmp_path)
     configuration = unpack_image(release, machine, image)
     assert configuration["architecture"] == architecture and configuration["config"]["Healthcheck"]
