@@ -50,8 +50,9 @@ def settings(folder, addresses, index, bridge_url):
 
 def unpack(version, folder, bridge_url):
     """Unpacks a sample, and returns the settings of its nodes, which get free ports."""
-    with tarfile.open(SAMPLES / f"{version}.tar.xz") as archive:
-        archive.extractall(folder)
+    for part in (SAMPLES / f"{version}.tar.xz", *SAMPLES.glob(f"{version}.files.tar.xz")):
+        with tarfile.open(part) as archive:
+            archive.extractall(folder)
     addresses = [f"{HOST}:{free_port()}" for _ in range(3)]
     for file in folder.glob("n?/nodes"):
         peers = json.loads(file.read_text())
@@ -131,9 +132,10 @@ def anonymous(member):
 
 
 def pack(version, folder, *files):
-    with tarfile.open(SAMPLES / f"{version}.tar.xz", "w:xz", preset=9 | lzma.PRESET_EXTREME) as archive:
-        for name in ("key", "n0", "n1", "n2", *files):
-            archive.add(folder / name, name, filter=anonymous)
+    for part, names in ((version, ("key", "n0", "n1", "n2")), (f"{version}.files", files)):
+        with tarfile.open(SAMPLES / f"{part}.tar.xz", "w:xz", preset=9 | lzma.PRESET_EXTREME) as archive:
+            for name in names:
+                archive.add(folder / name, name, filter=anonymous)
 
 
 def write(version, new_program, folder):
