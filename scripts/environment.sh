@@ -30,7 +30,7 @@ locked_version() {
     sed -n "/^name = \"$1\"$/{n;s/^version = \"\(.*\)\"$/\1/p}" "$ROOT/Cargo.lock"
 }
 
-# Where `setup` puts the RocksDB that it compiles from source. The name has its Cargo features, so that a change rebuilds it.
+# Where `setup` puts the RocksDB that it compiles from source. Rename it when its Cargo features or its linker script change, so that it is rebuilt.
 source_rocksdb() {
     printf '%s\n' "$TOOLS/rocksdb/$(locked_version librocksdb-sys)-source${CARGO_BUILD_TARGET:+-$CARGO_BUILD_TARGET}"
 }

@@ -14,7 +14,7 @@ runs:
     - id: cache
       shell: bash
       env:
-        FILES: ${{ hashFiles('Cargo.lock', 'Cargo.toml', 'scripts/setup', '**/requirements.txt', '**/package-lock.json') }}
+        FILES: ${{ hashFiles('Cargo.lock', 'Cargo.toml', 'scripts/setup', 'scripts/environment.sh', 'scripts/native-libraries.sh', '**/requirements.txt', '**/package-lock.json') }}
       run: |
         prefix=build-$RUNNER_OS-$(rustc --version | cut -d' ' -f2)
         cat >>"$GITHUB_OUTPUT" <<END

@@ -16,7 +16,7 @@ from broker import HOST, Broker
 from installation import installed_broker
 from test_installed import serves
 from test_package import ROOT, run
-from test_stored_formats import assert_filled, assert_level_2_records, fill, standalone
+from test_stored_formats import assert_filled, assert_level_2_records, assert_level_4_records, fill, standalone
 
 pytestmark = pytest.mark.skein
 target = test_bridge_http.target
@@ -159,6 +159,7 @@ def test_the_other_architecture_opens_the_store(program, writer, reader, idle, t
     restart(idle, program(reader))
     assert_filled(idle, target)
     assert_level_2_records(idle)
+    assert_level_4_records(idle)
     idle.stop()
 
 

@@ -24,6 +24,8 @@ from test_replication_import import drain
 
 pytestmark = pytest.mark.skein
 target = test_bridge_http.target
+BEFORE_LEVEL_4 = ["0.3.0", "0.4.0", "0.5.0", "0.6.0"]
+RELEASES = [*BEFORE_LEVEL_4, "0.7.0"]
 # Enough messages for a topic index.
 INDEXED = 1100
 # A message that is large enough for the partitions of its sessions to share one copy.
@@ -111,7 +113,7 @@ def standalone(settings, folder):
     return own | {"node.data_dir": str(folder / "single")}
 
 
-@pytest.mark.parametrize("version", ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"])
+@pytest.mark.parametrize("version", RELEASES)
 def test_the_directories_of_a_killed_cluster_open_under_their_partition_map(start, tmp_path, target, version):
     target.start()
     settings = old_cluster.unpack(version, tmp_path, target.url)
@@ -120,7 +122,7 @@ def test_the_directories_of_a_killed_cluster_open_under_their_partition_map(star
     assert_filled(nodes[0], target, leaders_have_moved=True)
     if version != "0.3.0":
         assert_level_2_records(nodes[0])
-    if version == "0.7.0":
+    if version not in BEFORE_LEVEL_4:
         assert_level_4_records(nodes[0])
     assert not any("import_started" in it.log() for it in nodes)
 
@@ -185,7 +187,7 @@ def test_an_archive_is_restored(start, idle, tmp_path, target, archive):
     assert_filled(start(standalone(settings[0], tmp_path)), target)
 
 
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0", "0.7.0"])
+@pytest.mark.parametrize("release", RELEASES[1:])
 @pytest.mark.parametrize("archive", ["n0.skein", "single.skein"])
 def test_an_archive_with_level_2_records_is_restored(start, idle, tmp_path, target, archive, release):
     target.start()
@@ -195,7 +197,7 @@ def test_an_archive_with_level_2_records_is_restored(start, idle, tmp_path, targ
     node = start(standalone(settings[0], tmp_path))
     assert_filled(node, target)
     assert_level_2_records(node)
-    if release == "0.7.0":
+    if release not in BEFORE_LEVEL_4:
         assert_level_4_records(node)
 
 
