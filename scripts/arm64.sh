@@ -44,7 +44,7 @@ unpack_arm64_libraries() (
     chmod 755 .
     [ "$(id -u)" -ne 0 ] || chown _apt packages
     echo 'APT::Architecture "arm64"; APT::Architectures "arm64"; Dir::State::status "/dev/null";' >arm64.conf
-    LC_ALL=C APT_CONFIG=$PWD/arm64.conf download_packages libc6 libstdc++6 libssl-dev ||
+    LC_ALL=C APT_CONFIG=$PWD/arm64.conf download_packages libc6 libssl-dev ||
         fail "could not download the arm64 libraries, see above"
     # Unpacking the same files again would make cargo rebuild all that uses OpenSSL.
     [ "$(ls)" != "$(cat "$ARM64_ROOT/.version" 2>/dev/null)" ] || return 0
