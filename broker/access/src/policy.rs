@@ -276,7 +276,6 @@ impl Policy {
     }
 
     /// Evaluates one source. `None` if no rule matches or the source is a backend.
-    #[inline]
     fn evaluate_source(
         &self,
         source: &Source,

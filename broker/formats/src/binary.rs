@@ -11,7 +11,6 @@ pub(crate) type Result<T, E = EvalError> = core::result::Result<T, E>;
 pub(crate) type Bytes<'c, 'a> = Buffer<'c, 'a, u8>;
 
 /// The error for data that does not conform to its schema.
-#[cold]
 pub(crate) fn invalid(problem: impl Display) -> EvalError {
     EvalError::Format(abridged(problem).into())
 }

@@ -48,7 +48,6 @@ impl ExactTable {
     }
 
     /// Adds the peers that want a filter of this fingerprint.
-    #[inline]
     pub(super) fn lookup(&self, fingerprint: Fingerprint, peers: &mut PeerSet) {
         let (page, depth) = self.locate(fingerprint);
         let page = &self.pages[page];
@@ -132,7 +131,6 @@ impl ExactTable {
     }
 
     /// Returns a fingerprint's page index and that page's depth.
-    #[inline]
     fn locate(&self, fingerprint: Fingerprint) -> (usize, u32) {
         let level = self.pages.len().ilog2();
         let page = |bits: u32| {
@@ -147,7 +145,6 @@ impl ExactTable {
     }
 
     /// Number of fingerprint bits implied by a page's index.
-    #[inline]
     const fn depth(&self, page: usize) -> u32 {
         let level = self.pages.len().ilog2();
         let half = 1 << level;
@@ -159,13 +156,11 @@ impl ExactTable {
     }
 
     /// Number of fingerprint bits stored in an entry.
-    #[inline]
     const fn width(&self, depth: u32, peer_bits: u32) -> u32 {
         self.bits - depth - peer_bits
     }
 
     /// The fingerprint bits stored in an entry.
-    #[inline]
     const fn remainder(&self, fingerprint: Fingerprint, depth: u32, peer_bits: u32) -> u64 {
         (fingerprint.0 >> depth) & mask(self.width(depth, peer_bits))
     }

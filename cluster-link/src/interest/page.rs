@@ -78,7 +78,6 @@ impl Page {
     }
 
     /// Calls `take` for each number in `from..to`, a range whose numbers differ only in the peer bits.
-    #[inline]
     pub(super) fn for_each_in_range(&self, from: u64, to: u64, mut take: impl FnMut(u64)) {
         let group = from >> self.low_bits;
         if self.count == 0 || group >= PAGE_GROUPS as u64 {
@@ -116,7 +115,6 @@ impl Page {
     }
 
     /// The low bits of the number at `index`.
-    #[inline]
     fn low(&self, low: &[u64], index: usize) -> u64 {
         if self.low_bits == 0 {
             return 0;
@@ -148,7 +146,6 @@ fn index_of(group: u64) -> usize {
 }
 
 /// The position after the nth zero bit, counting from 0.
-#[inline]
 fn after_zero(words: &[u64], before: usize) -> usize {
     let mut left = u32::try_from(before).expect("a page has 256 groups");
     for (index, word) in words.iter().enumerate() {
@@ -162,7 +159,6 @@ fn after_zero(words: &[u64], before: usize) -> usize {
 }
 
 /// The position of the nth set bit, counting from 0.
-#[inline]
 const fn nth_one(mut word: u64, left: u32) -> usize {
     let mut below = 0;
     while below < left {

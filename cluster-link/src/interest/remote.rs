@@ -182,7 +182,6 @@ impl RemoteInterest {
     }
 
     /// Removes departed peers from `wanted`, and from its groups from index `first` on.
-    #[inline]
     fn remove_departed(&self, wanted: &mut Wanted, first: usize) {
         let departed = self.exact.departed;
         if !departed.is_empty() {

@@ -57,14 +57,12 @@ impl EpochRange {
 
     /// Whether it selects a leader epoch, or with `None` the unreplicated sessions.
     #[must_use]
-    #[inline]
     pub fn contains(self, epoch: Option<Epoch>) -> bool {
         (self.first..=self.last).contains(&epoch.unwrap_or_default().0)
     }
 
     /// The leader epoch at which it ends.
     #[must_use]
-    #[inline]
     pub fn last(self) -> Option<Epoch> {
         (self.last > 0).then_some(Epoch(self.last))
     }

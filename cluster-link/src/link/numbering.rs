@@ -83,7 +83,6 @@ impl ProducerNumber {
 
     /// A shard's next number. The epoch keeps the numbers growing across restarts.
     #[must_use]
-    #[inline]
     pub fn after(last: Option<Self>, epoch: Epoch) -> Self {
         let next = Self(successor(last.map(|it| it.0)));
         Self::from_bits(epoch.0 << Self::COUNTER_BITS).map_or(next, |first| first.max(next))
@@ -91,7 +90,6 @@ impl ProducerNumber {
 
     /// Decodes the stored or transmitted form, in which zero is no number.
     #[must_use]
-    #[inline]
     pub fn from_bits(bits: u64) -> Option<Self> {
         NonZeroU64::new(bits).map(Self)
     }
@@ -110,21 +108,18 @@ pub struct Transmission(NonZeroU64);
 impl Transmission {
     /// The next one.
     #[must_use]
-    #[inline]
     pub fn after(last: Option<Self>) -> Self {
         Self(successor(last.map(|it| it.0)))
     }
 
     /// The inverse of [`Self::to_bits`].
     #[must_use]
-    #[inline]
     pub fn from_bits(bits: u64) -> Option<Self> {
         NonZeroU64::new(bits).map(Self)
     }
 
     /// The form in a frame or a watermark, in which zero is no transmission.
     #[must_use]
-    #[inline]
     pub fn to_bits(transmission: Option<Self>) -> u64 {
         transmission.map_or(0, |it| it.0.get())
     }
@@ -144,7 +139,6 @@ impl QueuePosition {
     }
 }
 
-#[inline]
 fn successor(last: Option<NonZeroU64>) -> NonZeroU64 {
     NonZeroU64::MIN.saturating_add(last.map_or(0, NonZeroU64::get))
 }

@@ -294,7 +294,6 @@ fn read_message(body: &[u8]) -> Result<MessagePayload<'_>, LinkError> {
 
 /// Whether the acknowledgement may be delayed, and the provenance. Frames that earlier releases queued on disk have other
 /// bytes after the timestamp, so only an exact match counts.
-#[inline]
 fn read_trailer(trailer: &[u8]) -> (bool, &[u8]) {
     match trailer.get(8..) {
         Some([LAZY_ACK]) => (true, &[]),

@@ -85,7 +85,6 @@ impl Transport {
     }
 
     /// Whether there are no layers, so that this type can be bypassed.
-    #[inline]
     pub(crate) fn is_plain(&self) -> bool {
         self.settings.is_none()
     }
@@ -105,7 +104,6 @@ impl Transport {
 
     /// Copies a partial TLS record to the front of `buffer` and returns its length. The next read
     /// must append to it.
-    #[inline]
     pub(crate) fn restore_partial(&self, client: ClientNumber, buffer: &mut [u8]) -> usize {
         let slot = self.slots.get(client.0 as usize);
         let Some(layers) = slot.and_then(|slot| slot.layers.as_ref()) else {
@@ -171,7 +169,6 @@ impl Transport {
     }
 
     /// Whether the TLS handshake is in progress.
-    #[inline]
     pub(crate) fn is_tls_handshaking(&self, client: ClientNumber) -> bool {
         let slot = self.slots.get(client.0 as usize);
         slot.and_then(|slot| slot.layers.as_ref())

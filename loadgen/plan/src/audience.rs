@@ -125,7 +125,6 @@ impl Audience {
 
     /// The [`topic_hash`] of the topic of `stream`; zero if each message has a topic of its own.
     #[must_use]
-    #[inline]
     pub fn topic_hash(&self, stream: u32) -> u32 {
         self.hashes.get(stream as usize).copied().unwrap_or(0)
     }

@@ -1,7 +1,6 @@
 //! Deterministic pseudorandom numbers.
 
 /// Spreads the bits of a number (the finalizer of `SplitMix64`).
-#[inline]
 #[must_use]
 pub const fn mix(value: u64) -> u64 {
     let value = value.wrapping_add(0x9e37_79b9_7f4a_7c15);

@@ -45,7 +45,6 @@ pub enum SizeError {
 impl Size {
     /// Samples a size using the random number `draw`.
     #[must_use]
-    #[inline]
     pub fn pick(&self, draw: u64) -> u32 {
         match self {
             Self::Fixed(bytes) => *bytes,

@@ -127,7 +127,6 @@ impl Template {
     }
 
     /// Writes the expansion to `out`.
-    #[inline]
     pub(crate) fn write(&self, variables: &TemplateContext, out: &mut impl Write) -> fmt::Result {
         for (at, part) in (0..).zip(&self.parts) {
             let number = match part {

@@ -87,7 +87,6 @@ pub(crate) struct Checker {
 impl Tracker {
     /// Maps `sequence` to a record index and a per-lane sequence number; `at` is the stream's first
     /// record.
-    #[inline]
     pub(crate) const fn locate(&self, at: u32, sequence: u32) -> (u32, u32) {
         // Avoid the division in the common case.
         if self.lanes == 1 {
@@ -97,7 +96,6 @@ impl Tracker {
     }
 
     /// Whether consecutive messages use the same record.
-    #[inline]
     pub(crate) const fn has_single_record(&self) -> bool {
         !self.is_unordered && self.lanes == 1
     }
@@ -149,7 +147,6 @@ impl Checker {
     }
 
     /// Finds the subscription that matches `stream` and the index of its record or bitmap.
-    #[inline]
     pub(crate) fn find(
         trackers: &[Tracker],
         stream: u32,
@@ -172,19 +169,16 @@ impl Checker {
     }
 
     /// Records an unordered delivery. Returns `false` for a duplicate.
-    #[inline]
     pub(crate) fn count(&mut self, at: u32, sequence: u32) -> bool {
         self.bitmaps[at as usize].insert(sequence)
     }
 
     /// Fast path: advances the record and returns `true` if `sequence` is the expected one.
-    #[inline]
     pub(crate) fn try_advance(&mut self, at: u32, sequence: u32, epoch: u16) -> bool {
         self.try_advance_by(at, sequence, 1, epoch)
     }
 
     /// Advances the record by `messages` and returns `true` if `sequence` is the expected one.
-    #[inline]
     pub(crate) fn try_advance_by(
         &mut self,
         at: u32,
@@ -199,7 +193,6 @@ impl Checker {
     }
 
     /// Classifies an out-of-sequence delivery. Returns `false` for a duplicate.
-    #[cold]
     pub(crate) fn check_out_of_sequence(&mut self, at: u32, observation: &Observation) -> bool {
         let record = &mut self.records[at as usize];
         let sequence = observation.number;
@@ -227,7 +220,6 @@ impl Checker {
     }
 
     /// Records a duplicate delivery.
-    #[cold]
     pub(crate) fn record_duplicate(&mut self, observation: &Observation) {
         if observation.may_repeat {
             self.faults.duplicates_allowed += 1;
@@ -238,7 +230,6 @@ impl Checker {
     }
 
     /// Records a QoS 2 PUBLISH that was retransmitted before PUBREL.
-    #[cold]
     pub(crate) fn record_retransmission(&mut self, client: ClientNumber, may_repeat: bool) {
         if may_repeat {
             self.faults.duplicates_allowed += 1;
@@ -251,7 +242,6 @@ impl Checker {
     }
 
     /// Records a message that this client should not have received.
-    #[cold]
     pub(crate) fn stray(&mut self, client: ClientNumber, what: &str) {
         self.faults.stray += 1;
         self.faults
@@ -259,7 +249,6 @@ impl Checker {
     }
 
     /// Records `count` deliveries or subscriptions with an unexpected QoS.
-    #[cold]
     pub(crate) fn downgraded(&mut self, client: ClientNumber, what: &str, count: u64) {
         self.faults.downgraded += count;
         self.faults
@@ -267,7 +256,6 @@ impl Checker {
     }
 
     /// Records a corrupt message.
-    #[cold]
     pub(crate) fn corrupt(&mut self, client: ClientNumber, bytes: usize) {
         self.faults.corrupt += 1;
         let text = format!(
@@ -278,7 +266,6 @@ impl Checker {
     }
 
     /// Records an unplanned disconnect.
-    #[cold]
     pub(crate) fn disconnected(&mut self, client: ClientNumber) {
         self.faults.disconnected += 1;
         let text = format!("the connection of client {} was lost", client.0);

@@ -62,19 +62,16 @@ impl Sent {
 
 impl Inflight {
     /// Number of unacknowledged messages.
-    #[inline]
     pub(crate) fn open(&self) -> u16 {
         self.open
     }
 
     /// Whether `receive_maximum` and the free packet ids allow another message.
-    #[inline]
     pub(crate) fn has_room(&self, receive_maximum: u16) -> bool {
         self.room(receive_maximum) > 0
     }
 
     /// How many more messages `receive_maximum` and the free packet ids allow.
-    #[inline]
     pub(crate) fn room(&self, receive_maximum: u16) -> u32 {
         let known = u32::try_from(self.sent.len()).unwrap_or(u32::MAX);
         let ids = u32::from(IDS).saturating_sub(known);
@@ -137,7 +134,6 @@ impl Inflight {
 
     /// Completes the oldest QoS 1 messages while they match `packet_ids` and share their timestamps.
     /// Returns the first of them and their number.
-    #[inline]
     pub(crate) fn finish_batch(
         &mut self,
         packet_ids: impl Iterator<Item = u16>,

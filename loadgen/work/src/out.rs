@@ -64,19 +64,16 @@ impl Out {
     }
 
     /// Treats all existing bytes as covered by send actions, at the start of a call.
-    #[inline]
     pub(crate) fn begin(&mut self) {
         self.assigned = self.bytes.len();
     }
 
     /// Number of bytes that no send action covers yet.
-    #[inline]
     pub(crate) fn unassigned(&self) -> usize {
         self.bytes.len() - self.assigned
     }
 
     /// Adds the unassigned bytes to a send action for `client` and returns their number.
-    #[inline]
     pub(crate) fn emit_send(&mut self, client: ClientNumber) -> usize {
         let bytes = self.unassigned();
         self.assigned = self.bytes.len();

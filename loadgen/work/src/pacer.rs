@@ -73,7 +73,6 @@ impl Pacer {
 
     /// The next event time, which may be in the past.
     #[must_use]
-    #[inline]
     pub fn next(&self) -> Instant {
         self.next
     }
@@ -87,7 +86,6 @@ impl Pacer {
     }
 
     /// Takes the next time if it is due at `now`.
-    #[inline]
     pub fn take_due(&mut self, now: Instant) -> Option<Instant> {
         (self.next <= now).then(|| self.take())
     }

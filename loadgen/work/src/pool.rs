@@ -214,7 +214,6 @@ impl ClientPool {
     /// # Panics
     ///
     /// If the client belongs to another pool.
-    #[inline]
     fn local(&self, client: ClientNumber) -> u32 {
         if self.worker.count == 1 {
             return client.0;
@@ -228,19 +227,16 @@ impl ClientPool {
     }
 
     /// The number of a member, and its index in its group.
-    #[inline]
     fn number(&self, local: u32) -> (ClientNumber, u32) {
         let group = self.group_of(local);
         let index = self.worker.index(local - group.members);
         (ClientNumber(group.first + index), index)
     }
 
-    #[inline]
     fn member(&mut self, local: u32) -> &mut Member {
         &mut self.members[local as usize]
     }
 
-    #[inline]
     fn group_of(&self, local: u32) -> &GroupState {
         let group = self.members[local as usize].group;
         &self.groups[usize::from(group)]

@@ -54,7 +54,6 @@ pub struct Stamp {
 
 impl Stamp {
     /// Decodes the stamp of a payload without verifying it. The short form gets the id `run`.
-    #[inline]
     #[expect(clippy::cast_possible_truncation, reason = "the casts extract fields")]
     pub(crate) fn parse(payload: &[u8], run: u32) -> Option<Self> {
         let word = |bytes: &[u8; 8]| u64::from_le_bytes(*bytes);

@@ -40,13 +40,11 @@ impl Window {
     }
 
     /// Whether another message fits.
-    #[inline]
     pub(crate) fn has_room(&self) -> bool {
         self.room() > 0
     }
 
     /// How many messages fit.
-    #[inline]
     pub(crate) fn room(&self) -> u32 {
         self.size - (self.next - self.base)
     }
@@ -65,7 +63,6 @@ impl Window {
     }
 
     /// Adds `count` confirmations to each of `sequences`. Returns whether slots were released.
-    #[inline]
     pub(crate) fn confirm(&mut self, sequences: Range<u32>, count: u32, now: Instant) -> bool {
         // Ignore late confirmations from before a reset.
         let first = sequences.start.max(self.base);

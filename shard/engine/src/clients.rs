@@ -365,8 +365,6 @@ impl Clients {
     }
 
     /// Sends the bytes encoded from `start` immediately, and counts them as `packets`.
-    #[expect(clippy::inline_always, reason = "runs for every acknowledgement")]
-    #[inline(always)]
     fn sent_now(&mut self, key: ConnectionKey, packets: Traffic, start: usize, out: &mut Outputs) {
         let range = index(start)..index(out.bytes.len());
         let bytes = range.end - range.start;

@@ -302,7 +302,6 @@ impl Engine {
         }
     }
 
-    #[inline(never)]
     fn settle_all(&mut self, now: Instant, out: &mut Outputs) {
         if !self.refused.is_empty() {
             self.disconnect_refused(now, out);

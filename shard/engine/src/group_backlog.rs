@@ -186,7 +186,6 @@ pub(crate) struct BacklogHandler<'a> {
 
 impl BacklogHandler<'_> {
     /// Records that a member may hold messages of a group.
-    #[inline(never)]
     pub(crate) fn hold(&mut self, key: SessionKey, id: GroupId) {
         let (group, now) = (self.router.index().group(id).hash(), self.now);
         let mut is_first = self.add_holder(group, Holder::Session(key), None);
@@ -424,7 +423,6 @@ impl BacklogHandler<'_> {
     }
 
     /// The member for which a page was requested, if less waits for it than for the `picked` one.
-    #[cold]
     pub(crate) fn prefer_idle(&self, group: u64, strategy: Strategy, picked: Member) -> Member {
         let position = self.group_backlog.pulls.receiver(group);
         let receiver = position.and_then(|it| online_members(self.router, group).get(it));

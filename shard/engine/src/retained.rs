@@ -214,7 +214,6 @@ impl RetainedStore {
     }
 
     /// Whether the topic of `message` has no value, or a smaller one.
-    #[cold]
     fn would_grow(&self, message: &Message, now: Instant) -> bool {
         let old = self.messages.get(message.topic(), now);
         old.is_none_or(|old| old.cost_bytes() < message.cost_bytes())
@@ -222,7 +221,6 @@ impl RetainedStore {
 
     /// Whether a retransmitted message has been replaced since it first arrived. Its publisher's other QoS 1 and 2 messages do not
     /// count, because they are retransmitted too, and in order.
-    #[cold]
     fn has_later_value(&self, message: &Message, now: Instant) -> bool {
         self.messages.get(message.topic(), now).is_some_and(|last| {
             last.received_at() > message.received_at()

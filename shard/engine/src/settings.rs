@@ -85,7 +85,6 @@ pub struct Settings {
 impl Settings {
     /// The settings of a zone, or the global ones if this shard has not received the zone yet.
     #[must_use]
-    #[inline]
     pub fn zone(&self, Zone(zone): Zone) -> &MqttSettings {
         match usize::from(zone).checked_sub(1) {
             Some(position) => self.zones.get(position).unwrap_or(&self.mqtt),

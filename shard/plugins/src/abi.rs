@@ -74,21 +74,18 @@ pub(crate) struct Input {
 }
 
 impl Input {
-    #[inline]
     pub(crate) fn clear(&mut self) {
         self.bytes.clear();
         self.fields.clear();
         self.peer = None;
     }
 
-    #[inline]
     pub(crate) fn set(&mut self, field: u32, value: &[u8]) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(value);
         self.fields.push((field, start, self.bytes.len()));
     }
 
-    #[inline]
     pub(crate) fn set_client(&mut self, client: &Client<'_>) {
         self.set(field::CLIENT_ID, client.id.as_bytes());
         if let Some(username) = client.username {
@@ -97,7 +94,6 @@ impl Input {
         self.peer = client.peer.map(|peer| peer.ip());
     }
 
-    #[inline]
     pub(crate) fn set_topic(&mut self, topic: &str, qos: Qos, retain: bool) {
         self.set(field::TOPIC, topic.as_bytes());
         self.set(field::QOS, &[qos.bits()]);

@@ -27,7 +27,6 @@ pub(crate) struct Counters {
 pub(crate) struct Counter(AtomicU64);
 
 impl Counter {
-    #[inline]
     pub(crate) fn add(&self, amount: u64) {
         let sum = self.value().saturating_add(amount);
         self.0.store(sum, Ordering::Relaxed);

@@ -143,7 +143,6 @@ impl Instance {
         Ok(())
     }
 
-    #[cold]
     fn instantiate(&self) -> Result<Running, Error> {
         let limits = StoreLimitsBuilder::new()
             .memory_size(self.settings.memory_bytes)
@@ -190,7 +189,6 @@ impl Instance {
     /// Calls `export` with the fields that `fill` sets. Returns its result and what it has left in the host.
     ///
     /// A call without a `requester` is never suspended: its input may come from any client.
-    #[inline]
     pub(crate) fn call(
         &mut self,
         (export, requester): (Export, Option<Requester<'_>>),
@@ -221,7 +219,6 @@ impl Instance {
         }
     }
 
-    #[inline]
     fn run(&mut self, export: Export, fill: impl FnOnce(&mut Input)) -> Result<i32, Error> {
         if self.running.is_none() {
             self.running = Some(self.instantiate()?);
@@ -246,7 +243,6 @@ impl Instance {
         Ok(code)
     }
 
-    #[cold]
     fn explain(&self, error: &Error) -> String {
         let (code, settings) = (error.as_trap_code(), &self.settings);
         if code == Some(TrapCode::OutOfFuel) {

@@ -139,7 +139,6 @@ impl Plugin {
     }
 
     /// Calls `export`, and has `finish` interpret its result. Only a call that succeeds publishes.
-    #[inline]
     pub(crate) fn invoke<T>(
         &self,
         cx: &mut HookContext,
@@ -164,7 +163,6 @@ impl Plugin {
         })
     }
 
-    #[cold]
     fn report(&self, export: Export, why: &str) -> String {
         let why = format!("{}: {why}", export.name(&self.settings));
         // If the channel is full, the unread failure in it already raises the alarm.

@@ -53,13 +53,11 @@ impl<'a> Requester<'a> {
 
 impl Suspensions {
     /// Whether this call is to fail without running.
-    #[inline]
     pub(crate) fn is_active(&mut self, export: Export, who: Requester<'_>, now_ms: i64) -> bool {
         !self.exhaustions.is_empty() && self.look_up(export, who, now_ms)
     }
 
     /// The slow path of `is_active`, which also removes expired counts.
-    #[cold]
     fn look_up(&mut self, export: Export, who: Requester<'_>, now_ms: i64) -> bool {
         let is_within = |span_ms, since_ms| (0..span_ms).contains(&(now_ms - since_ms));
         if !is_within(SUSPENSION_MS, self.swept_ms) {
@@ -73,7 +71,6 @@ impl Suspensions {
     }
 
     /// Notes a call that has ended within its fuel.
-    #[inline]
     pub(crate) fn clear(&mut self, export: Export, who: Requester<'_>) {
         if !self.exhaustions.is_empty() {
             self.exhaustions.remove(&who.key(export));
@@ -81,7 +78,6 @@ impl Suspensions {
     }
 
     /// Notes a call that has run out of fuel.
-    #[cold]
     pub(crate) fn record_exhaustion(&mut self, export: Export, who: Requester<'_>, last_ms: i64) {
         let key = who.key(export);
         let before = self.exhaustions.remove(&key).map_or(0, |it| it.count);

@@ -34,7 +34,6 @@ thread_local! {
 
 /// Runs `transmit` without congestion control. While stream data waits, `quinn-proto` holds back `CONNECTION_CLOSE` too, and a
 /// closed connection's window never opens again.
-#[cold]
 pub(crate) fn without_window<T>(transmit: impl FnOnce() -> T) -> T {
     IS_UNLIMITED.set(true);
     let result = transmit();

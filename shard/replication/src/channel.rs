@@ -139,7 +139,6 @@ impl Channels {
         self.first_to(member).map(|it| it.silent_ticks)
     }
 
-    #[inline]
     fn first_to(&self, member: Member) -> Option<&Channel> {
         let node = member.node;
         let from_first = self.open.range(
@@ -245,7 +244,6 @@ impl Channels {
         });
     }
 
-    #[inline]
     fn queue(&mut self, to: Endpoint, write: impl FnOnce(&mut Channel)) {
         if self.open.get_mut(&to).is_some_and(|it| it.queue(write)) {
             self.unflushed.push(to);
@@ -381,7 +379,6 @@ impl Channel {
     }
 
     /// Ends any deferral, and returns whether the channel has become due.
-    #[inline]
     fn queue(&mut self, write: impl FnOnce(&mut Self)) -> bool {
         let was_due = self.is_due();
         self.deferred_credit = None;

@@ -26,7 +26,6 @@ impl ClaimNumber {
 
     /// The number of a shard's next claim.
     #[must_use]
-    #[inline]
     pub fn next_at(self, wall: UnixMillis) -> Self {
         Self((self.0 + 1).max(wall.0 << Self::COUNTER_BITS))
     }

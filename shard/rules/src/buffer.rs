@@ -33,7 +33,6 @@ impl<'c, 'a, T: Copy + Default> Buffer<'c, 'a, T> {
     /// # Errors
     ///
     /// The budget is used up.
-    #[inline]
     pub fn push(&mut self, item: T) -> Result<()> {
         self.extend(&[item])
     }
@@ -43,7 +42,6 @@ impl<'c, 'a, T: Copy + Default> Buffer<'c, 'a, T> {
     /// # Errors
     ///
     /// The budget is used up.
-    #[inline(always)]
     pub fn extend(&mut self, items: &[T]) -> Result<()> {
         let end = self.len + items.len();
         if end > self.items.len() {
@@ -54,7 +52,6 @@ impl<'c, 'a, T: Copy + Default> Buffer<'c, 'a, T> {
         Ok(())
     }
 
-    #[cold]
     fn grow(&mut self, needed: usize) -> Result<()> {
         let doubled = (2 * self.items.len()).max(INITIAL_BYTES / size_of::<T>());
         let grown = self.context.allocate(needed.max(doubled))?;

@@ -41,7 +41,6 @@ impl<'a> Context<'a> {
     /// # Errors
     ///
     /// The budget is used up.
-    #[inline]
     pub fn step(&self, count: usize) -> Result<()> {
         let left = self.steps_left.get().checked_sub(count);
         self.steps_left.set(left.ok_or(EvalError::Steps)?);
@@ -53,7 +52,6 @@ impl<'a> Context<'a> {
     /// # Errors
     ///
     /// The budget is used up.
-    #[inline]
     pub fn read(&self, bytes: usize) -> Result<()> {
         self.step(bytes / BYTES_PER_STEP)
     }

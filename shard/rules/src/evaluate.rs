@@ -266,7 +266,6 @@ impl<'a> Machine<'a> {
     }
 
     /// The value at which a path starts: a computed field, the `FOREACH` item or an input column.
-    #[inline(always)]
     fn root(&self, root: Root) -> Result<Value<'a>> {
         match root {
             Root::Slot(slot) => Ok(self.slots[slot]),

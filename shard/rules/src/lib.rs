@@ -37,10 +37,6 @@
     clippy::wildcard_enum_match_arm,
     reason = "an operation names the kinds of values or events it takes and treats the rest alike"
 )]
-#![expect(
-    clippy::inline_always,
-    reason = "for a JSON token or a step of a path, a call costs as much as the work"
-)]
 
 pub mod limits;
 

@@ -12,7 +12,6 @@ const POWERS_OF_TEN: [f64; SHORT_BYTES_MAX] = [
 ];
 
 /// The value of `text` if it is a short decimal without an exponent.
-#[inline]
 pub(crate) fn parse_short(text: &[u8]) -> Option<Value<'static>> {
     let (sign, text) = text.strip_prefix(b"-").map_or((1, text), |rest| (-1, rest));
     if !(1..=SHORT_BYTES_MAX).contains(&text.len()) {

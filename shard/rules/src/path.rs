@@ -17,7 +17,6 @@ impl<'a> Cursor<'a> {
     const MISSING: Self = Self::Value(Value::Undefined);
 
     /// Starts at `value`, which must be JSON if it is a string.
-    #[inline(always)]
     pub(crate) fn strict(cx: &Context<'a>, value: Value<'a>) -> Result<Self> {
         match value {
             Value::String(text) => json::parse(cx, text).map(Self::Json),
@@ -26,7 +25,6 @@ impl<'a> Cursor<'a> {
     }
 
     /// Moves to the member `key`.
-    #[inline(always)]
     pub(crate) fn key(&mut self, cx: &Context<'a>, key: &[u8]) -> Result<()> {
         cx.step(1)?;
         cx.read(key.len())?;
@@ -58,7 +56,6 @@ impl<'a> Cursor<'a> {
     }
 
     /// The value at this position.
-    #[inline(always)]
     pub(crate) fn value(&self, cx: &Context<'a>) -> Result<Value<'a>> {
         match self {
             Self::Value(value) => Ok(*value),
@@ -67,7 +64,6 @@ impl<'a> Cursor<'a> {
     }
 
     /// Enters a string that holds JSON. Any other string stays as it is, and has no members.
-    #[inline(always)]
     pub(crate) fn open(&mut self, cx: &Context<'a>) -> Result<()> {
         match self {
             Self::Json(node) if node.is_container() => Ok(()),
@@ -76,7 +72,6 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    #[inline(never)]
     fn open_scalar(&mut self, cx: &Context<'a>) -> Result<()> {
         match Self::strict(cx, self.value(cx)?) {
             Err(EvalError::Json(JsonError::Syntax { .. })) => {}

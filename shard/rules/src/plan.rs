@@ -112,7 +112,6 @@ pub(crate) struct Variable {
 
 impl Variable {
     /// The slot or column that is its value, if it is a name with one meaning and no path.
-    #[inline]
     pub(crate) fn as_root(&self) -> Option<Root> {
         match (&self.roots[..], &self.steps[..], self.range) {
             ([root], [], None) if !self.is_strict => Some(*root),

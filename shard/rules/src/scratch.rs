@@ -62,7 +62,6 @@ impl Scratch {
     }
 
     /// Starts on `event`. All rules that run on the result share one index of the payload.
-    #[inline]
     pub fn begin<'a>(
         &'a mut self,
         event: &'a Event<'a>,
@@ -112,7 +111,6 @@ impl Scratch {
         Record::validate(context, columns)
     }
 
-    #[inline]
     fn reset_arena(&mut self) {
         if self.arena.allocated_bytes() > RETAINED_BYTES_MAX {
             self.arena = Bump::new();
@@ -120,7 +118,6 @@ impl Scratch {
         self.arena.reset();
     }
 
-    #[inline]
     fn context<'a>(
         &'a self,
         event: &'a Event<'a>,
@@ -216,7 +213,6 @@ impl<'e> Evaluation<'e> {
         Ok(Output { context, value })
     }
 
-    #[inline(always)]
     fn context<'a>(&'a mut self, rule_id: &'a str) -> &'a Context<'a> {
         self.scratch.reset_arena();
         self.scratch.context(self.event, self.environment, rule_id)
@@ -233,7 +229,6 @@ pub struct Outputs<'a> {
 impl<'a> Iterator for Outputs<'a> {
     type Item = Output<'a>;
 
-    #[inline]
     fn next(&mut self) -> Option<Output<'a>> {
         Some(Output {
             context: self.context,

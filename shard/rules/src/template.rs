@@ -75,7 +75,6 @@ impl Template {
         self.concatenate(output)
     }
 
-    #[inline(never)]
     fn concatenate<'a>(&'a self, output: &Output<'a>) -> Result<Value<'a>> {
         let mut text = Buffer::new(output.context);
         for part in &self.parts {
@@ -118,7 +117,6 @@ pub(crate) fn text_of<'a>(output: &Output<'a>, value: Value<'a>) -> Result<&'a [
 }
 
 impl Part {
-    #[inline(always)]
     fn value<'a>(&'a self, output: &Output<'a>) -> Result<Value<'a>> {
         let cx = output.context;
         cx.step(1)?;

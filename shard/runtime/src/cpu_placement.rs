@@ -95,7 +95,6 @@ impl CpuPlacement {
     }
 
     /// Records the duration of a turn, and moves the thread if a check is due and the policy calls for it.
-    #[inline]
     pub(crate) fn record_turn(&mut self, busy: Duration, now: Instant) {
         self.busy += busy;
         // Away from home, check even without samples: contention also delays traffic that is not sampled.
@@ -107,7 +106,6 @@ impl CpuPlacement {
         }
     }
 
-    #[cold]
     fn rebalance(&mut self, now: Instant) {
         self.busy = Duration::ZERO;
         let has_samples = !self.needs_sample();

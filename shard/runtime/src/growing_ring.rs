@@ -41,14 +41,12 @@ pub(crate) fn growing_ring<T>(capacity: usize) -> (Producer<T>, Consumer<T>) {
 }
 
 impl<T> Producer<T> {
-    #[inline]
     pub(crate) fn push(&mut self, item: T) -> Result<(), PushError<T>> {
         self.ring
             .push(item)
             .or_else(|PushError::Full(item)| self.grow(item))
     }
 
-    #[cold]
     fn grow(&mut self, item: T) -> Result<(), PushError<T>> {
         let Some(mut successor) = self.successor.take() else {
             return Err(PushError::Full(item));
@@ -81,7 +79,6 @@ impl<T> Producer<T> {
 }
 
 impl<T> Consumer<T> {
-    #[inline]
     pub(crate) fn pop(&mut self) -> Result<T, PopError> {
         self.follow_producer();
         self.ring.pop()
@@ -98,7 +95,6 @@ impl<T> Consumer<T> {
     }
 
     /// Switches to the full-size ring. The successor is checked first: once it exists, the small ring gets no further item.
-    #[inline]
     fn follow_producer(&mut self) {
         if let Some(successor) = &mut self.successor
             && !successor.is_empty()

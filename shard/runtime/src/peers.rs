@@ -115,7 +115,6 @@ pub(crate) struct Indices {
 impl Iterator for Indices {
     type Item = usize;
 
-    #[inline]
     fn next(&mut self) -> Option<usize> {
         if self.bits == 0 {
             return None;

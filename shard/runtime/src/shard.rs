@@ -320,7 +320,6 @@ impl Shard {
         next.since(now)
     }
 
-    #[inline(never)]
     fn poll_control(&mut self) {
         for _ in 0..CONTROL_PER_TURN_MAX {
             let Some(input) = self.mailbox.receive() else {
@@ -378,7 +377,6 @@ impl Shard {
     }
 
     /// The next timer of a closing socket, a listener, a revocation pass or QUIC.
-    #[inline(never)]
     fn next_socket_timeout(&self) -> Option<Instant> {
         let deadlines = [
             self.state.lingering.next_deadline(),
@@ -392,7 +390,6 @@ impl Shard {
         deadlines.into_iter().flatten().chain(quic).min()
     }
 
-    #[inline(never)]
     fn run_socket_timers(&mut self) {
         let now = self.state.now;
         for _ in 0..EXPIRED_PER_TURN_MAX {

@@ -66,7 +66,6 @@ impl Delivery {
 
     /// Sets the identifiers of the matching subscriptions, each 1 to 268,435,455.
     #[must_use]
-    #[inline]
     pub fn with_subscription_ids(mut self, ids: &[u32]) -> Self {
         let (first, more) = ids
             .split_first()
@@ -80,7 +79,6 @@ impl Delivery {
 
     /// Sets the store record.
     #[must_use]
-    #[inline]
     pub fn with_record(mut self, record: Record) -> Self {
         debug_assert!(record.number & !NUMBER == 0, "numbers are below 2^62");
         let shared = if record.is_shared { SHARED } else { 0 };
@@ -162,7 +160,6 @@ impl Delivery {
 
     /// The store record, if the delivery is persisted.
     #[must_use]
-    #[inline]
     pub fn record(&self) -> Option<Record> {
         let number = self.record & NUMBER;
         (number != 0).then(|| Record {

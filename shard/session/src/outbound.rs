@@ -157,7 +157,6 @@ impl Outbound {
     ///
     /// \[v5 3.3.4-9\], \[v5 4.9.0-1\], \[v5 4.9.0-2\].
     #[must_use]
-    #[inline]
     pub fn has_room(&self) -> bool {
         self.flight.as_ref().is_none_or(|flight| {
             flight.waiting() == 0
@@ -169,7 +168,6 @@ impl Outbound {
     }
 
     /// Whether `count` messages that are not kept for retransmission fit into the window.
-    #[inline]
     #[must_use]
     pub fn has_room_for(&self, count: usize) -> bool {
         let open = self.flight.as_ref().map_or(0, |flight| flight.open());

@@ -72,7 +72,6 @@ impl Queue {
 
     /// Number of deliveries.
     #[must_use]
-    #[inline]
     pub fn len(&self) -> usize {
         self.0.as_ref().map_or(0, |waiting| waiting.len as usize)
     }
@@ -154,7 +153,6 @@ impl Queue {
 
     /// The first delivery, even if it has expired.
     #[must_use]
-    #[inline]
     pub fn peek(&self, limits: &QueueLimits) -> Option<&Delivery> {
         let waiting = self.0.as_ref()?;
         waiting.levels(limits).find_map(VecDeque::front)

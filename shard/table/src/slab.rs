@@ -90,7 +90,6 @@ impl<T, K> Slab<T, K> {
 
     /// Returns the entry, unless the key is stale.
     #[must_use]
-    #[inline]
     pub fn get(&self, key: Key<K>) -> Option<&T> {
         let (number, slot) = locate(key);
         self.pages.get(number)?.get(slot, key.generation())
@@ -98,7 +97,6 @@ impl<T, K> Slab<T, K> {
 
     /// Returns the entry mutably, unless the key is stale.
     #[must_use]
-    #[inline]
     pub fn get_mut(&mut self, key: Key<K>) -> Option<&mut T> {
         let (number, slot) = locate(key);
         self.pages.get_mut(number)?.get_mut(slot, key.generation())

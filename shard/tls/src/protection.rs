@@ -47,32 +47,26 @@ pub(crate) trait Protection {
 impl Protection for Direction {
     type Key = LessSafeKey;
 
-    #[inline]
     fn expand(&self) -> LessSafeKey {
         self.expand()
     }
 
-    #[inline]
     fn major_version(&self) -> u8 {
         3
     }
 
-    #[inline]
     fn head_bytes(&self) -> usize {
         self.head_bytes()
     }
 
-    #[inline]
     fn tail_bytes(&self, _: usize) -> usize {
         self.tail_bytes()
     }
 
-    #[inline]
     fn seal(&mut self, key: &LessSafeKey, content: ContentType, record: &mut [u8], _: usize) {
         self.seal(key, content, record);
     }
 
-    #[inline]
     fn open(
         &mut self,
         key: &LessSafeKey,
@@ -82,17 +76,14 @@ impl Protection for Direction {
         self.open(key, bytes, begin)
     }
 
-    #[inline]
     fn has_key_updates(&self) -> bool {
         self.has_key_updates()
     }
 
-    #[inline]
     fn update(&mut self) {
         self.update();
     }
 
-    #[inline]
     fn is_exhausted(&self) -> bool {
         self.is_exhausted()
     }

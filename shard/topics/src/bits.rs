@@ -1,7 +1,6 @@
 //! Intentionally truncating casts.
 
 /// The lower 64 bits.
-#[inline]
 #[expect(
     clippy::cast_possible_truncation,
     reason = "the upper bits are not wanted"
@@ -11,13 +10,11 @@ pub(crate) const fn low_64(word: u128) -> u64 {
 }
 
 /// The upper 64 bits.
-#[inline]
 pub(crate) const fn high_64(word: u128) -> u64 {
     low_64(word >> 64)
 }
 
 /// The lower 32 bits.
-#[inline]
 #[expect(
     clippy::cast_possible_truncation,
     reason = "the upper bits are not wanted"
@@ -27,7 +24,6 @@ pub(crate) const fn low_32(word: u64) -> u32 {
 }
 
 /// The upper 32 bits.
-#[inline]
 pub(crate) const fn high_32(word: u64) -> u32 {
     low_32(word >> 32)
 }

@@ -32,7 +32,6 @@ impl Buckets {
         Self::Many(few.into_iter().chain(many).collect())
     }
 
-    #[inline]
     pub(crate) fn as_slice(&self) -> &[Bucket] {
         match self {
             Self::Few { len, buckets } => &buckets[..usize::from(*len)],
@@ -49,7 +48,6 @@ impl Buckets {
     }
 }
 
-#[inline]
 pub(crate) fn for_each_bucket(
     key: TopicKey<'_>,
     depths: DepthSet,

@@ -49,7 +49,6 @@ impl SubscriptionId {
     }
 
     /// The group, if the subscription is shared.
-    #[inline]
     #[must_use]
     pub const fn group(self) -> Option<GroupId> {
         if self.0 & GROUP == 0 {
@@ -196,7 +195,6 @@ impl Index {
     }
 
     /// The shared subscription with this [`Group::hash`], if it has members on this shard.
-    #[inline]
     #[must_use]
     pub fn group_by_hash(&self, hash: u64) -> Option<GroupId> {
         self.groups_by_hash.get(&hash).copied()
@@ -307,7 +305,6 @@ impl Index {
     }
 
     /// A shared subscription, for picking a member or updating its presence.
-    #[inline]
     pub fn group_mut(&mut self, id: GroupId) -> &mut Group {
         self.groups.get_mut(id.0)
     }
@@ -405,14 +402,11 @@ impl<'a> Entry<'a> {
 
     /// The only subscriber, if the filter has exactly one non-shared subscription and no shared one.
     #[must_use]
-    #[expect(clippy::inline_always, reason = "every publish would pay for the call")]
-    #[inline(always)]
     pub fn only_subscriber(self) -> Option<Subscriber> {
         self.index.filters.get(self.id).only()
     }
 
     /// Visits the non-shared subscribers in session order. Faster than iterating [`Self::subscribers`].
-    #[inline]
     pub fn for_each_subscriber(self, each: impl FnMut(Subscriber)) {
         self.index.filters.get(self.id).for_each(each);
     }

@@ -46,7 +46,6 @@ impl Stamp {
     }
 
     /// Whether all versions are unchanged.
-    #[inline]
     pub(crate) fn is_valid(&self, versions: &RouteVersions, everywhere_version: u32) -> bool {
         let sum = versions.sum(self.buckets.as_slice(), versions.load_depth_counter());
         sum + u64::from(everywhere_version) == self.sum
@@ -84,7 +83,6 @@ impl PendingRoute {
         )
     }
 
-    #[inline]
     pub(crate) fn begin(
         key: TopicKey<'_>,
         stamp: Stamp,

@@ -27,7 +27,6 @@ pub(crate) struct PrefixQuery {
 
 impl RouteQuery {
     /// Adds a topic under the requester's index.
-    #[inline]
     pub fn push(&mut self, index: usize, key: TopicKey<'_>) {
         self.topics.push(key);
         self.routes.push((index, Route::default()));
@@ -68,7 +67,6 @@ pub(crate) struct TopicList {
 }
 
 impl TopicList {
-    #[inline]
     pub(crate) fn push(&mut self, key: TopicKey<'_>) {
         self.text.push_str(key.topic().as_str());
         self.ends.push((key.hash(), self.text.len()));
@@ -79,12 +77,10 @@ impl TopicList {
         TopicKey::with_hash(topic, self.ends[index].0)
     }
 
-    #[inline]
     pub(crate) fn is_at(&self, index: usize, key: TopicKey<'_>) -> bool {
         self.ends[index].0 == key.hash() && self.text(index) == key.topic().as_str()
     }
 
-    #[inline]
     fn text(&self, index: usize) -> &str {
         let start = index.checked_sub(1).map_or(0, |before| self.ends[before].1);
         &self.text[start..self.ends[index].1]

@@ -36,7 +36,6 @@ impl GroupRoutes {
 impl Deref for GroupRoutes {
     type Target = [GroupRoute];
 
-    #[inline]
     fn deref(&self) -> &[GroupRoute] {
         self.0.as_deref().map_or(&[], Vec::as_slice)
     }

@@ -165,7 +165,6 @@ impl RouteCache {
 
     /// [`Self::lookup`] for the unchecked bytes of a topic. `None` if it is invalid or tapped, or if other shards must be asked.
     /// Only a topic that is not cached is checked, and must be `is_allowed`. For `qos` 0 the route may be a [speculative route](Current::is_speculative).
-    #[inline]
     pub fn current<'a>(
         &'a mut self,
         topic: &'a [u8],
@@ -194,7 +193,6 @@ impl RouteCache {
     }
 
     /// [`Self::local_matches`] for the unchecked bytes of a topic; `None` if it is invalid.
-    #[inline]
     pub fn current_local<'a>(
         &'a mut self,
         topic: &'a [u8],
@@ -223,7 +221,6 @@ impl RouteCache {
     }
 
     /// Like [`Self::current_local`] for a topic that is unlikely to come again. It bypasses the cache.
-    #[inline(never)]
     pub fn match_once<'a>(&'a mut self, topic: &'a [u8], index: &Index) -> Option<Local<'a>> {
         let key = checked(topic, self.seed.hash(topic))?;
         self.match_uncached(key, index);
@@ -324,7 +321,6 @@ impl RouteCache {
     }
 }
 
-#[inline(never)]
 fn checked(topic: &[u8], hash: u64) -> Option<TopicKey<'_>> {
     Some(TopicKey::with_hash(TopicRef::from_bytes(topic).ok()?, hash))
 }

@@ -186,7 +186,6 @@ impl RouteVersions {
     }
 
     /// The shards with interest in `bucket`. Remote interest is not tracked per bucket.
-    #[inline]
     pub(crate) fn summary(&self, bucket: Bucket) -> Summary {
         let Some(bits) = self.summaries.get(bucket.index()) else {
             return Summary::Mixed;
@@ -199,7 +198,6 @@ impl RouteVersions {
     }
 
     /// False if certainly no filter has the key with this hash.
-    #[inline]
     pub(crate) fn may_have_key(&self, hash: u64) -> bool {
         let (index, bits) = (Bucket::of(hash).index(), bloom_bits(hash));
         self.keys.get(index).is_none_or(|keys| {
@@ -242,7 +240,6 @@ impl RouteVersions {
 
     /// The sum of the counters of `buckets` and of the counter of depths. Counters only grow, so it
     /// stays the same only while all of them do.
-    #[inline]
     pub(crate) fn sum(&self, buckets: &[Bucket], depth_counter: u32) -> u64 {
         let counters = buckets.iter().map(|bucket| u64::from(self.load(*bucket)));
         counters.fold(u64::from(depth_counter), |sum, counter| sum + counter)

@@ -126,7 +126,6 @@ impl Subscribers {
         }
     }
 
-    #[inline]
     fn unpack(&self, stored: Stored) -> Subscriber {
         let mut identifier = stored.subscription & WIDE;
         if identifier == WIDE {

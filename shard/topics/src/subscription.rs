@@ -71,7 +71,6 @@ impl Subscription {
     }
 
     /// The inverse of [`Self::pack`]; an `identifier` of zero is none.
-    #[inline]
     pub(crate) fn unpack(options: u8, identifier: u32) -> Self {
         Self {
             identifier: NonZeroU32::new(identifier),

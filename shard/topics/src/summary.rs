@@ -18,7 +18,6 @@ pub(crate) enum Summary {
 
 impl Summary {
     /// The union of two summaries.
-    #[inline]
     pub(crate) fn join(self, other: Self) -> Self {
         match (self, other) {
             (Self::Empty, either) | (either, Self::Empty) => either,
@@ -35,7 +34,6 @@ impl Summary {
         }
     }
 
-    #[inline]
     pub(crate) fn from_bits(bits: u16) -> Self {
         match bits.checked_sub(1).map(u8::try_from) {
             None => Self::Empty,

@@ -58,7 +58,6 @@ impl Table {
     }
 
     /// Calls `take` with each value of `hash`.
-    #[inline]
     pub(crate) fn each(&self, hash: u32, mut take: impl FnMut(u32)) {
         let segment = &self.segments[segment_of(hash)];
         let mut position = segment.home(hash);
@@ -146,13 +145,11 @@ impl Bucket {
     }
 
     /// The slots that hold `hash`: the lowest bit of a byte each.
-    #[inline]
     fn hits(&self, hash: u32) -> u64 {
         // In this form the compiler compares four at a time.
         u64::from_le_bytes(self.hashes.map(|other| u8::from(other == hash)))
     }
 
-    #[inline]
     fn is_full(&self) -> bool {
         // Slots are filled from the first on, and a hole is closed with the last one.
         self.values[WIDTH - 1] != 0
@@ -181,7 +178,6 @@ impl Bucket {
 
 impl Segment {
     /// The home bucket of a hash.
-    #[inline]
     fn home(&self, hash: u32) -> usize {
         let rest = u64::from(hash << SEGMENT_BITS);
         ((rest * u64::from(self.homes)) >> 32) as usize
@@ -295,7 +291,6 @@ fn segment_start(number: usize) -> u32 {
     u32::try_from(number).expect("segments are few") << (32 - SEGMENT_BITS)
 }
 
-#[inline]
 const fn segment_of(hash: u32) -> usize {
     (hash >> (32 - SEGMENT_BITS)) as usize
 }

@@ -14,7 +14,6 @@ pub struct TopicKey<'a> {
 impl<'a> TopicKey<'a> {
     /// Hashes `topic` under the process's seed.
     #[must_use]
-    #[inline]
     pub fn new(topic: TopicRef<'a>, seed: Seed) -> Self {
         let hash = seed.hash(topic.as_str().as_bytes());
         Self { topic, hash }

@@ -96,7 +96,6 @@ impl Versions {
 
     /// The sum of the counters of `buckets` and the global counter. Counters only grow, so it stays
     /// the same only while all of them do.
-    #[inline]
     pub(crate) fn sum(&self, buckets: &[Bucket]) -> u64 {
         let counters = buckets
             .iter()

@@ -58,28 +58,24 @@ impl Drop for HeapMeter {
 
 // SAFETY: every call is passed on unchanged, and counting neither allocates nor panics.
 unsafe impl<A: GlobalAlloc> GlobalAlloc for MeteredAllocator<A> {
-    #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         record(0, layout.size());
         // SAFETY: the caller upholds the same contract.
         unsafe { self.0.alloc(layout) }
     }
 
-    #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         record(0, layout.size());
         // SAFETY: the caller upholds the same contract.
         unsafe { self.0.alloc_zeroed(layout) }
     }
 
-    #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         record(layout.size(), 0);
         // SAFETY: the caller upholds the same contract, and the block came from `self.0`.
         unsafe { self.0.dealloc(block, layout) }
     }
 
-    #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         record(layout.size(), new_size);
         // SAFETY: the caller upholds the same contract, and the block came from `self.0`.
@@ -87,14 +83,12 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for MeteredAllocator<A> {
     }
 }
 
-#[inline]
 fn record(freed: usize, allocated: usize) {
     if METERS.0.load(Relaxed) != 0 {
         add(allocated.wrapping_sub(freed).cast_signed());
     }
 }
 
-#[cold]
 fn add(bytes: isize) {
     let next = || NEXT_STRIPE.fetch_add(1, Relaxed);
     let stripe = STRIPE.get().unwrap_or_else(next);

@@ -72,7 +72,6 @@ impl Gc {
     }
 
     /// Notes any garbage that an operation creates. Call it for every operation written.
-    #[inline]
     pub fn note(&mut self, operation: &Operation) {
         if matches!(
             operation,

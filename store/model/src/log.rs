@@ -69,7 +69,6 @@ pub struct LogEntry {
 impl LogEntry {
     /// The size of its data and its pooled messages, each of which it may be the last to keep.
     #[must_use]
-    #[inline]
     pub fn size_bytes(&self) -> usize {
         self.data.len() + self.bodies.iter().map(|it| it.record.len()).sum::<usize>()
     }

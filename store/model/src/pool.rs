@@ -119,7 +119,6 @@ pub struct BodyLink {
 
 impl BodyLink {
     /// The links in the data of a log entry or snapshot chunk, with their numbers. They precede its other writes.
-    #[inline]
     pub fn all_in(data: &[u8]) -> impl Iterator<Item = (Number, Self)> {
         Writes::if_first_is_to(Family::Bodies, data).map_while(|write| match write {
             (Family::Bodies, key, Change::Put(value)) => {

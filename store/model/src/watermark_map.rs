@@ -40,7 +40,6 @@ impl WatermarkMap {
     }
 
     /// Batches of this shard up to `through` are durable.
-    #[inline]
     pub fn durable(&mut self, through: Sequence) {
         self.durable = self.durable.max(through);
         while let Some((entry, wanted)) = self.marks.front()

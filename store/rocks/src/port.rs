@@ -116,7 +116,6 @@ impl Port {
     }
 
     /// The next event, if any. Replies are not ordered relative to other events.
-    #[inline]
     pub fn poll(&mut self) -> Option<Event> {
         if let Ok(event) = self.events.pop() {
             return Some(event);

@@ -308,7 +308,6 @@ impl Tables {
 
 impl Database {
     /// Counts what an operation is about to delete by range, which leaves only one tombstone.
-    #[inline]
     pub(crate) fn note_range_deletion(&self, operation: &Operation) {
         if let Operation::BeginSnapshot { partition } | Operation::ClearPartition { partition } =
             operation
@@ -320,7 +319,6 @@ impl Database {
         }
     }
 
-    #[cold]
     fn note_cleared(&self, partition: u16) {
         let note = |family: Family, start: &[u8], end: &[u8]| {
             let sizes = self

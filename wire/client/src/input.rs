@@ -142,7 +142,6 @@ impl Client {
 }
 
 /// `packet`, if it is a PUBACK or a PUBREC with the reason code "packet too large".
-#[cold]
 fn decode_too_large_ack(packet: &[u8]) -> Option<Packet<'static>> {
     let (&first_byte, rest) = packet.split_first()?;
     let length_bytes = rest.iter().position(|&byte| byte < 0x80)? + 1;

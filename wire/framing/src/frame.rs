@@ -72,7 +72,6 @@ pub(crate) struct Head {
 
 /// Bytes to buffer before the frame at the start of `input` can be decoded: its header and, for a
 /// control frame, the payload. 2 if the size is not known yet.
-#[inline]
 pub(crate) fn prefix_size(input: &[u8]) -> usize {
     let [first, second, ..] = *input else {
         return 2;
@@ -88,7 +87,6 @@ pub(crate) fn prefix_size(input: &[u8]) -> usize {
 
 impl Head {
     /// Splits [`prefix_size`] bytes into the header and the payload of a control frame.
-    #[inline]
     pub(crate) fn decode(prefix: &[u8]) -> Result<(Self, &[u8]), FrameError> {
         let (&[first, second], rest) = prefix.split_first_chunk().ok_or(FrameError::Length)?;
         let number = first & 0x0f;
@@ -119,7 +117,6 @@ impl Head {
 
 /// The payload length and the remaining bytes; `None` if the length is not minimally encoded or has its highest
 /// bit set.
-#[inline]
 fn length(short: u8, rest: &[u8]) -> Option<(u64, &[u8])> {
     match short {
         126 => {
@@ -151,13 +148,11 @@ impl MessageHead {
     pub const BYTES_MAX: usize = 10;
 
     /// The header of a message with `payload` bytes, which must follow unmasked.
-    #[inline]
     #[must_use]
     pub fn new(payload: usize) -> Self {
         Self::of(FINAL | Opcode::Binary.number(), payload)
     }
 
-    #[inline]
     fn of(first: u8, payload: usize) -> Self {
         let mut bytes = [0; Self::BYTES_MAX];
         let [start, second, rest @ ..] = &mut bytes;
@@ -186,7 +181,6 @@ impl MessageHead {
 impl Deref for MessageHead {
     type Target = [u8];
 
-    #[inline]
     fn deref(&self) -> &[u8] {
         let size = usize::from(self.size);
         self.bytes.get(..size).unwrap_or_default()

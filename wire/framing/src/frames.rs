@@ -113,7 +113,6 @@ impl Frames {
 
     /// Moves payload of the current frame from `bytes` to `plain`. Decompression stops once `plain`
     /// has `output_limit` bytes.
-    #[inline]
     fn read_payload(
         &mut self,
         bytes: &mut &[u8],
@@ -168,7 +167,6 @@ impl Frames {
     }
 
     /// Takes a header, with the payload of a control frame, from `bytes`. Buffers partial input.
-    #[inline]
     fn take_prefix<'a>(&mut self, bytes: &mut &'a [u8]) -> Option<Cow<'a, [u8]>> {
         if self.partial.is_empty()
             && let Some((prefix, rest)) = bytes.split_at_checked(frame::prefix_size(bytes))
@@ -227,7 +225,6 @@ impl Frames {
         Ok(None)
     }
 
-    #[inline]
     fn begin_data(&mut self, head: &Head, limits: Limits) -> Result<(), FrameError> {
         if head.opcode == Opcode::Text && !limits.text_allowed {
             return Err(FrameError::Text);

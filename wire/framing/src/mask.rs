@@ -12,7 +12,6 @@ const COPIED_AT_ONCE: usize = 2048;
 /// # Specification
 ///
 /// RFC 6455 section 5.3.
-#[inline]
 pub(crate) fn apply(bytes: &mut [u8], mask: [u8; 4]) -> [u8; 4] {
     let key = u32::from_ne_bytes(mask);
     // The compiler vectorizes this loop.
@@ -43,7 +42,6 @@ pub(crate) fn apply(bytes: &mut [u8], mask: [u8; 4]) -> [u8; 4] {
 }
 
 /// Appends `bytes` to `out` and masks or unmasks them there; returns the mask for what follows.
-#[inline]
 pub(crate) fn append(bytes: &[u8], mut mask: [u8; 4], out: &mut Vec<u8>) -> [u8; 4] {
     out.reserve(bytes.len());
     for piece in bytes.chunks(COPIED_AT_ONCE) {

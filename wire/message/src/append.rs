@@ -7,7 +7,6 @@ pub const COPIED_AT_ONCE: usize = 2048;
 ///
 /// For larger copies libc uses `rep movsb`, which is twenty times slower on AMD processors when the
 /// destination's page offset is just past the source's, as it is after prepending a header.
-#[inline]
 pub fn append(to: &mut Vec<u8>, bytes: &[u8]) {
     if bytes.len() <= COPIED_AT_ONCE {
         to.extend_from_slice(bytes);
@@ -16,7 +15,6 @@ pub fn append(to: &mut Vec<u8>, bytes: &[u8]) {
     }
 }
 
-#[inline(never)]
 fn append_pieces(to: &mut Vec<u8>, bytes: &[u8]) {
     to.reserve(bytes.len());
     for piece in bytes.chunks(COPIED_AT_ONCE) {

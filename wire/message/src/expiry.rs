@@ -25,7 +25,6 @@ impl Expiry {
     }
 
     /// The message expires `interval_s` seconds after `now`; `None` means never.
-    #[inline]
     #[must_use]
     pub fn after(interval_s: Option<u32>, now: Instant) -> Self {
         interval_s.map_or(Self::NEVER, |s| {
@@ -49,7 +48,6 @@ impl Expiry {
     /// one millisecond is ignored, because times are stored in milliseconds.
     ///
     /// `None` if the message never expires.
-    #[inline]
     #[must_use]
     pub fn remaining_s(self, now: Instant) -> Option<u32> {
         let left = self.instant()?.since(now);

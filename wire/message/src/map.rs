@@ -14,7 +14,6 @@ pub struct Seed(pub u64);
 impl Seed {
     /// The hash of `bytes` under this seed, the same on every shard.
     #[must_use]
-    #[inline]
     pub fn hash(self, bytes: &[u8]) -> u64 {
         self.hash_one(bytes)
     }

@@ -52,7 +52,6 @@ pub struct MessageRef<'a> {
 impl MessageRef<'_> {
     /// The ID that rules see, if the message has a serial number.
     #[must_use]
-    #[inline]
     pub fn id(&self) -> Option<u128> {
         let serial = self.provenance.serial()?;
         Some(self.publisher.message_id(serial.value()))
@@ -145,7 +144,6 @@ impl Message {
 
     /// The topic as bytes, which sort as its text does. Unlike [`Self::topic`], this does not read them.
     #[must_use]
-    #[inline]
     pub fn topic_bytes(&self) -> &[u8] {
         &self.body[..self.topic_bytes as usize]
     }
@@ -165,7 +163,6 @@ impl Message {
 
     /// See [`MessageRef::provenance`].
     #[must_use]
-    #[inline]
     pub fn provenance(&self) -> Provenance<'_> {
         Provenance(&self.body[self.content_bytes as usize..])
     }

@@ -68,7 +68,6 @@ impl<'a> Provenance<'a> {
 
     /// Wraps encoded bytes. More than 65,535 count as none.
     #[must_use]
-    #[inline]
     pub const fn new(bytes: &'a [u8]) -> Self {
         if bytes.len() > u16::MAX as usize {
             return Self::NONE;
@@ -84,7 +83,6 @@ impl<'a> Provenance<'a> {
 
     /// The serial number, if it is recorded.
     #[must_use]
-    #[inline]
     pub fn serial(self) -> Option<Serial> {
         self.0.first_chunk().copied().map(Serial)
     }

@@ -71,7 +71,6 @@ impl ShardSet {
 
     /// Whether there is no member.
     #[must_use]
-    #[inline]
     pub fn is_empty(&self) -> bool {
         *self == Self::EMPTY
     }
@@ -96,7 +95,6 @@ impl ShardSet {
     }
 
     /// Adds all members of `other`.
-    #[inline]
     pub fn union_with(&mut self, other: &Self) {
         for (word, more) in self.0.iter_mut().zip(other.0) {
             *word |= more;

@@ -28,7 +28,6 @@ pub enum TextError {
 /// # Specification
 ///
 /// MQTT 5.0 section 1.5.4, \[v5 1.5.4-1\], \[v5 1.5.4-2\]; \[v311 1.5.3-1\], \[v311 1.5.3-2\].
-#[inline]
 pub fn check_text(bytes: &[u8]) -> Result<&str, TextError> {
     let text = core::str::from_utf8(bytes).map_err(|_| TextError::NotUtf8)?;
     if is_printable_ascii(bytes) {
@@ -50,7 +49,6 @@ pub fn check_lenient_text(bytes: &[u8]) -> Result<&str, TextError> {
     Ok(text)
 }
 
-#[cold]
 fn check_characters(text: &str) -> Result<&str, TextError> {
     match text.chars().find_map(character_error) {
         Some(error) => Err(error),
@@ -62,13 +60,11 @@ fn check_characters(text: &str) -> Result<&str, TextError> {
 const CHUNK: usize = 16;
 
 /// Whether there is nothing but printable ASCII, as in nearly all strings.
-#[inline]
 fn is_printable_ascii(bytes: &[u8]) -> bool {
     contains_none(bytes, is_not_printable_ascii)
 }
 
 /// Whether `bytes` hold neither `+` nor `#`.
-#[inline]
 pub(crate) fn is_without_wildcards(bytes: &[u8]) -> bool {
     contains_none(bytes, is_wildcard)
 }
@@ -80,19 +76,16 @@ pub(crate) fn is_plain_topic(bytes: &[u8]) -> bool {
     })
 }
 
-#[inline]
 const fn is_not_printable_ascii(byte: u8) -> bool {
     byte.wrapping_sub(b' ') >= 0x7f - b' '
 }
 
-#[inline]
 const fn is_wildcard(byte: u8) -> bool {
     // `#` and `+` differ in this one bit.
     byte | 0x08 == b'+'
 }
 
 /// Whether no byte is `bad`; a space must not be `bad`, because short input is padded with spaces.
-#[inline]
 fn contains_none(bytes: &[u8], bad: impl Fn(u8) -> bool) -> bool {
     let any = |chunk: &[u8; CHUNK]| chunk.iter().fold(false, |any, &byte| any | bad(byte));
     let (chunks, _) = bytes.as_chunks();

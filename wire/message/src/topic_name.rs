@@ -41,7 +41,6 @@ impl<'a> TopicRef<'a> {
     /// # Errors
     ///
     /// [`TopicError`], which says which rule was broken.
-    #[inline]
     pub fn new(text: &'a str) -> Result<Self, TopicError> {
         if text.is_empty() {
             return Err(TopicError::Empty);
@@ -60,7 +59,6 @@ impl<'a> TopicRef<'a> {
     /// # Errors
     ///
     /// [`TopicError`], which says which rule was broken.
-    #[inline]
     pub fn from_bytes(bytes: &'a [u8]) -> Result<Self, TopicError> {
         if !is_plain_topic(bytes) || bytes.is_empty() || bytes.len() > usize::from(u16::MAX) {
             return Self::new(check_text(bytes)?);
@@ -75,7 +73,6 @@ impl<'a> TopicRef<'a> {
     /// # Errors
     ///
     /// [`TopicError`], which says which rule was broken.
-    #[inline]
     pub fn from_bytes_lenient(bytes: &'a [u8]) -> Result<Self, TopicError> {
         Self::from_bytes(bytes).or_else(|_| Self::new(check_lenient_text(bytes)?))
     }

@@ -103,7 +103,6 @@ pub(crate) fn reason(code: u8, kind: PacketType, side: Side) -> Result<ReasonCod
 /// Appends an acknowledgement without properties: 4 bytes, or 5 with a reason in 5.0.
 ///
 /// Before 5.0 `reason` is not written.
-#[inline]
 pub fn encode_ack(
     kind: AckKind,
     packet_id: PacketId,

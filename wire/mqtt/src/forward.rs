@@ -59,7 +59,6 @@ pub struct Forwarded {
 /// # Panics
 ///
 /// If the packet would have more than 256 MiB; see [`size`].
-#[inline]
 pub fn encode(out: &mut Vec<u8>, message: &MessageRef<'_>, form: &Form<'_>) -> Forwarded {
     let layout = Layout::new(message, form);
     // The fixed header has at most five bytes, and writing a length may use three more.
@@ -74,7 +73,6 @@ pub fn encode(out: &mut Vec<u8>, message: &MessageRef<'_>, form: &Form<'_>) -> F
 /// # Panics
 ///
 /// As [`encode`].
-#[inline]
 pub fn encode_head(out: &mut Vec<u8>, message: &MessageRef<'_>, form: &Form<'_>) -> Forwarded {
     Layout::new(message, form).write(out, message, form)
 }
@@ -97,7 +95,6 @@ struct Layout {
 }
 
 impl Layout {
-    #[inline]
     fn new(message: &MessageRef<'_>, form: &Form<'_>) -> Self {
         let mut topic = message.topic.as_str().len();
         let mut properties = 0;
@@ -130,7 +127,6 @@ impl Layout {
         1 + varint_size(saturate(self.remaining)) as usize + self.remaining
     }
 
-    #[inline]
     fn write(&self, out: &mut Vec<u8>, message: &MessageRef<'_>, form: &Form<'_>) -> Forwarded {
         let start = out.len();
         self.write_start(out, first_byte(form.qos, form.dup, form.retain));
@@ -160,7 +156,6 @@ impl Layout {
 
 impl Layout {
     /// Writes first byte, remaining length and length of the topic.
-    #[inline]
     fn write_start(&self, out: &mut Vec<u8>, first_byte: u8) {
         let remaining = saturate(self.remaining);
         let topic = u16::try_from(self.topic).expect("a topic has at most 65,535 bytes");
@@ -192,14 +187,12 @@ fn put_properties(out: &mut Vec<u8>, forwarded: &[u8], form: &Form<'_>) {
     out.extend_from_slice(forwarded);
 }
 
-#[inline]
 fn put_varint(out: &mut Vec<u8>, value: u32) {
     let end = out.len() + varint_size(value) as usize;
     out.extend_from_slice(&varint::encode(value));
     out.truncate(end);
 }
 
-#[inline]
 fn saturate(size: usize) -> u32 {
     u32::try_from(size).unwrap_or(u32::MAX)
 }

@@ -37,12 +37,10 @@ pub enum Frame {
 /// # Specification
 ///
 /// MQTT 5.0 section 2.1.
-#[inline]
 pub fn frame(input: &[u8], size_max: u32) -> Result<Frame, DecodeError> {
     frame_as::<false>(input, size_max)
 }
 
-#[inline]
 pub(crate) fn frame_as<const LENIENT: bool>(
     input: &[u8],
     size_max: u32,
@@ -79,7 +77,6 @@ pub(crate) fn frame_as<const LENIENT: bool>(
 
 /// Rejects first bytes, other than those of PUBLISH, that are invalid in every version.
 // Not inlined, because that makes framing a PUBLISH slower.
-#[inline(never)]
 fn check_first_byte<const LENIENT: bool>(first_byte: u8) -> Result<(), DecodeError> {
     match PacketType::of(first_byte) {
         None => Err(DecodeError::ReservedType),

@@ -35,7 +35,6 @@ impl<'a> Packet<'a> {
 /// # Errors
 ///
 /// Those of [`frame`](crate::frame), except [`DecodeError::ReservedFlags`].
-#[inline]
 pub fn frame_lenient(input: &[u8], size_max: u32) -> Result<Frame, DecodeError> {
     frame_as::<true>(input, size_max)
 }

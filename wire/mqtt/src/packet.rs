@@ -46,7 +46,6 @@ impl<'a> Packet<'a> {
         Self::decode_as::<false>(packet, version, side)
     }
 
-    #[inline]
     pub(crate) fn decode_as<const LENIENT: bool>(
         packet: &'a [u8],
         version: Version,
@@ -119,7 +118,6 @@ impl<'a> Packet<'a> {
 }
 
 /// Splits a whole packet into its first byte and its body, and checks the length between.
-#[inline]
 pub(crate) fn body(packet: &[u8], version: Version) -> Result<(u8, &[u8]), DecodeError> {
     let (&first_byte, rest) = packet.split_first().ok_or(DecodeError::Truncated)?;
     let (remaining, size) = varint::decode(rest)?.ok_or(DecodeError::Truncated)?;

@@ -71,7 +71,6 @@ impl PacketType {
     ///
     /// 3.1 reserves no flags: it lets a sender repeat PUBREL, SUBSCRIBE and UNSUBSCRIBE with DUP,
     /// and calls the flags of the other types unused.
-    #[inline]
     pub(crate) fn check(
         self,
         first_byte: u8,

@@ -35,11 +35,6 @@ impl<'a> PlainPublish<'a> {
     /// kind, incomplete or malformed), fall back to [`crate::frame`] and
     /// [`crate::Publish::decode`].
     #[must_use]
-    #[expect(
-        clippy::inline_always,
-        reason = "the call and its result in memory would take a fiftieth of the instructions of a usual publish"
-    )]
-    #[inline(always)]
     pub fn parse(input: &'a [u8], version: Version) -> Option<(Self, u32)> {
         let (raw, size) = RawPublish::parse(input, version)?;
         let plain = Self {
@@ -75,8 +70,6 @@ pub struct RawPublish<'a> {
 impl<'a> RawPublish<'a> {
     /// As [`PlainPublish::parse`].
     #[must_use]
-    #[expect(clippy::inline_always, reason = "as above")]
-    #[inline(always)]
     pub fn parse(input: &'a [u8], version: Version) -> Option<(Self, u32)> {
         let (&first, rest) = input.split_first()?;
         if first & !(QOS | RETAIN) != PLAIN {
@@ -121,7 +114,6 @@ impl<'a> RawPublish<'a> {
 
     /// Whether it is a [`PlainPublish`].
     #[must_use]
-    #[inline]
     pub const fn is_plain(&self) -> bool {
         self.properties.is_empty() && !self.retain
     }
@@ -138,21 +130,17 @@ impl<'a> RawPublish<'a> {
 
     /// Whether a client's properties are valid and all go to subscribers unchanged: no expiry interval, no topic alias.
     #[must_use]
-    #[inline]
     pub fn is_forwardable(&self) -> bool {
         self.properties.is_empty() || are_forwardable(self.properties)
     }
 }
 
-#[inline(never)]
 fn are_forwardable(section: &[u8]) -> bool {
     PublishProperties::decode(section, Side::Server)
         .is_ok_and(|set| set.expiry_interval_s.is_none() && set.topic_alias.is_none())
 }
 
 /// Splits off a field with a minimal varint length prefix: the field, the prefix size, the rest.
-#[expect(clippy::inline_always, reason = "as above")]
-#[inline(always)]
 fn split_length_prefixed(input: &[u8]) -> Option<(&[u8], u32, &[u8])> {
     let (count, size) = match *input {
         [low @ ..0x80, ..] => (u32::from(low), 1),
@@ -173,7 +161,6 @@ pub const PLAIN_ACK_BYTES: u32 = 4;
 /// The acknowledgement at the start of `input` if it has the four-byte form, which means success; `None` if it
 /// is another packet, not whole, or malformed.
 #[must_use]
-#[inline]
 pub fn plain_ack(input: &[u8]) -> Option<(AckKind, PacketId)> {
     let [first, 2, high, low] = *input.first_chunk()? else {
         return None;

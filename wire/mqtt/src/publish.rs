@@ -63,7 +63,6 @@ impl<'a> Publish<'a> {
     ///
     /// [`DecodeError::ReservedType`] if the packet is of another type; otherwise what is wrong
     /// with it.
-    #[inline]
     pub fn decode(packet: &'a [u8], version: Version, side: Side) -> Result<Self, DecodeError> {
         let (first_byte, body) = body(packet, version)?;
         if first_byte >> 4 != PacketType::Publish as u8 {
@@ -77,7 +76,6 @@ impl<'a> Publish<'a> {
     /// # Errors
     ///
     /// As with [`Self::decode`].
-    #[inline]
     pub fn decode_header(
         header: &'a [u8],
         version: Version,
@@ -92,7 +90,6 @@ impl<'a> Publish<'a> {
         Self::decode_body::<false>(first_byte, body, version, side)
     }
 
-    #[inline]
     pub(crate) fn decode_body<const LENIENT: bool>(
         first_byte: u8,
         body: &'a [u8],
@@ -159,14 +156,12 @@ impl<'a> Publish<'a> {
 }
 
 /// The first byte of a PUBLISH; DUP is left out with QoS 0.
-#[inline]
 pub(crate) fn first_byte(qos: Qos, dup: bool, retain: bool) -> u8 {
     let dup = dup && qos != Qos::AtMostOnce;
     PacketType::Publish.first_byte() | u8::from(dup) << 3 | qos.bits() << 1 | u8::from(retain)
 }
 
 /// Reads a topic name; `None` if it is empty.
-#[inline]
 pub(crate) fn topic<'a, const LENIENT: bool>(
     reader: &mut Reader<'a>,
 ) -> Result<Option<TopicRef<'a>>, DecodeError> {

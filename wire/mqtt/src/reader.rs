@@ -32,7 +32,6 @@ impl<'a> Reader<'a> {
         }
     }
 
-    #[inline]
     fn chunk<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         let (chunk, rest) = self
             .rest
@@ -42,23 +41,19 @@ impl<'a> Reader<'a> {
         Ok(*chunk)
     }
 
-    #[inline]
     pub(crate) fn u8(&mut self) -> Result<u8, DecodeError> {
         self.chunk().map(|[byte]| byte)
     }
 
-    #[inline]
     pub(crate) fn u16(&mut self) -> Result<u16, DecodeError> {
         self.chunk().map(u16::from_be_bytes)
     }
 
-    #[inline]
     pub(crate) fn u32(&mut self) -> Result<u32, DecodeError> {
         self.chunk().map(u32::from_be_bytes)
     }
 
     /// A variable byte integer, which only 5.0 has in a body, so it must be minimal.
-    #[inline]
     pub(crate) fn varint(&mut self) -> Result<u32, DecodeError> {
         let (value, size) = varint::decode(self.rest)?.ok_or(DecodeError::Truncated)?;
         // [v5 1.5.5-1]
@@ -69,7 +64,6 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
-    #[inline]
     pub(crate) fn bytes(&mut self, size: usize) -> Result<&'a [u8], DecodeError> {
         let (bytes, rest) = self
             .rest
@@ -79,19 +73,16 @@ impl<'a> Reader<'a> {
         Ok(bytes)
     }
 
-    #[inline]
     pub(crate) fn binary(&mut self) -> Result<&'a [u8], DecodeError> {
         let size = self.u16()?;
         self.bytes(usize::from(size))
     }
 
-    #[inline]
     pub(crate) fn text(&mut self) -> Result<&'a str, DecodeError> {
         Ok(check_text(self.binary()?)?)
     }
 
     /// A client ID, user name or filter.
-    #[inline]
     pub(crate) fn name<const LENIENT: bool>(&mut self) -> Result<&'a str, DecodeError> {
         if LENIENT {
             return Ok(check_lenient_text(self.binary()?)?);
@@ -100,13 +91,11 @@ impl<'a> Reader<'a> {
     }
 
     /// A string that has been checked before.
-    #[inline]
     pub(crate) fn checked_text(&mut self) -> Option<&'a str> {
         str::from_utf8(self.binary().ok()?).ok()
     }
 
     /// A packet ID that the sender has chosen.
-    #[inline]
     pub(crate) fn chosen_id<const LENIENT: bool>(&mut self) -> Result<PacketId, DecodeError> {
         if LENIENT {
             return Ok(PacketId::new(self.u16()?).unwrap_or(PacketId::ZERO_SUBSTITUTE));
@@ -114,13 +103,11 @@ impl<'a> Reader<'a> {
         self.packet_id()
     }
 
-    #[inline]
     pub(crate) fn packet_id(&mut self) -> Result<PacketId, DecodeError> {
         PacketId::new(self.u16()?).ok_or(DecodeError::PacketIdZero)
     }
 
     /// A section of properties, without its length.
-    #[inline]
     pub(crate) fn section(&mut self) -> Result<&'a [u8], DecodeError> {
         let size = self.varint()?;
         self.bytes(size as usize)

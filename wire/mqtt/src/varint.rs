@@ -28,7 +28,6 @@ pub const fn varint_size(value: u32) -> u32 {
 /// # Specification
 ///
 /// MQTT 5.0 section 1.5.5.
-#[inline]
 pub(crate) fn decode(input: &[u8]) -> Result<Option<(u32, u32)>, DecodeError> {
     match *input {
         [only, ..] if only < 0x80 => Ok(Some((only.into(), 1))),
@@ -57,7 +56,6 @@ fn decode_any(input: &[u8]) -> Result<Option<(u32, u32)>, DecodeError> {
 /// Encodes `value`, which is at most [`VARINT_MAX`], in as few bytes as carry it.
 ///
 /// Returns four bytes, of which the first [`varint_size`] count.
-#[inline]
 pub(crate) const fn encode(value: u32) -> [u8; 4] {
     let [a, b, c, d] = [
         value & 0x7f,

@@ -78,7 +78,6 @@ impl Placeholder {
 
     /// Applies `predicate` to the client's value. False if the value is missing or starts with `$`.
     /// An attribute can have several values, so `test_attribute` gets its name instead.
-    #[inline]
     fn test_value(
         &self,
         principal: &Principal<'_>,
@@ -99,7 +98,6 @@ impl Placeholder {
     }
 }
 
-#[inline]
 fn is_single_level(value: &str) -> bool {
     TopicRef::new(value).is_ok() && !value.contains('/')
 }
@@ -109,7 +107,6 @@ fn is_safe(value: &str) -> bool {
 }
 
 /// Whether the attribute is set, and each of its values can be a topic level.
-#[inline(never)]
 fn has_only_safe_values(principal: &Principal<'_>, name: &str) -> bool {
     principal.grant.is_some_and(|grant| {
         let mut values = grant.attributes.values(name);
@@ -117,7 +114,6 @@ fn has_only_safe_values(principal: &Principal<'_>, name: &str) -> bool {
     })
 }
 
-#[inline(never)]
 fn any_value_matches(
     principal: &Principal<'_>,
     name: &str,
@@ -132,7 +128,6 @@ fn any_value_matches(
 }
 
 /// Formats the address on the stack to avoid an allocation.
-#[inline(never)]
 fn test_address(address: IpAddr, predicate: &dyn Fn(&str) -> bool) -> bool {
     let mut text = [0; ADDRESS_BYTES_MAX];
     let mut unused = &mut text[..];

@@ -182,7 +182,6 @@ impl Condition {
 }
 
 /// Kept out of line, so that other conditions do not pay for the loop.
-#[inline(never)]
 fn has_attribute(principal: &Principal<'_>, name: &str, wanted: &Names) -> bool {
     principal
         .grant

@@ -6,7 +6,6 @@ use super::Policy;
 use crate::acl::Effect;
 
 /// Whether `action` is denied unless a rule allows it, whatever `no_match` says and even without ACL sources.
-#[inline]
 #[must_use]
 pub fn needs_rule(principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
     matches!(action, AclAction::Subscribe { filter, .. } if filter.starts_with("$SYS/"))
@@ -15,7 +14,6 @@ pub fn needs_rule(principal: &Principal<'_>, action: &AclAction<'_>) -> bool {
 
 impl Policy {
     /// The effect if no source matches.
-    #[inline]
     pub(super) fn unmatched_effect(
         &self,
         principal: &Principal<'_>,

@@ -4,7 +4,6 @@
 ///
 /// It detects misrouted messages and is not cryptographic.
 #[must_use]
-#[inline]
 pub fn topic_hash(topic: &[u8]) -> u32 {
     const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
     let mut sum = topic.len() as u64;
@@ -20,7 +19,6 @@ pub fn topic_hash(topic: &[u8]) -> u32 {
 }
 
 /// The last eight bytes, or all of them if there are fewer.
-#[inline]
 fn last_word(topic: &[u8]) -> u64 {
     if let Some(last) = topic.last_chunk::<8>() {
         return u64::from_le_bytes(*last);

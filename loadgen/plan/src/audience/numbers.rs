@@ -55,7 +55,6 @@ impl RangeSet {
 
     /// How many numbers of the set are below `number`, if it is in the set.
     #[must_use]
-    #[inline]
     pub fn rank(&self, number: u32) -> Option<u32> {
         let offset = number.wrapping_sub(self.first.start);
         if offset < self.first.len {

@@ -16,7 +16,6 @@ pub(crate) struct Bitmap {
 
 impl Bitmap {
     /// Sets the bit for `sequence`. Returns `false` if it was already set.
-    #[inline]
     pub(crate) fn insert(&mut self, sequence: u32) -> bool {
         let (at, bit) = (sequence / 64, 1 << (sequence % 64));
         let word = match at.checked_sub(1) {
@@ -36,7 +35,6 @@ impl Bitmap {
 
     /// Extends the bitmap to hold word `at`. Beyond the size limit, only counts the message and returns
     /// `false`.
-    #[cold]
     fn grow(&mut self, at: usize, sequence: u32) -> bool {
         if sequence >= SEQUENCES_MAX {
             self.overflow_count = self.overflow_count.saturating_add(1);

@@ -86,7 +86,6 @@ impl ClientPool {
 
     /// Handles the leading PUBACK packets of `bytes` that complete the oldest batch of messages.
     /// Returns the bytes consumed.
-    #[inline]
     pub(super) fn acknowledge_batch(
         &mut self,
         local: u32,

@@ -62,7 +62,6 @@ impl<'a> Batch<'a> {
 
 impl BatchState<'_> {
     /// Whether a message is the next one and differs in nothing else.
-    #[inline]
     fn is_continued_by(&self, delivery: &Delivery<'_>, stamp: &Stamp) -> bool {
         stamp.sequence == self.next
             && stamp.stream == self.stamp.stream
@@ -74,7 +73,6 @@ impl BatchState<'_> {
     }
 
     /// Counts the leading packets of `bytes` that continue `series` and whose header is accepted.
-    #[inline]
     fn count_successors(
         &self,
         series: &Series<'_>,
@@ -95,7 +93,6 @@ impl BatchState<'_> {
 }
 
 /// Compares two headers of equal length, avoiding `memcmp` for typical lengths.
-#[inline]
 fn are_same(one: &[u8], other: &[u8]) -> bool {
     const HALF: usize = 16;
     if !(HALF..=2 * HALF).contains(&one.len()) {
@@ -107,7 +104,6 @@ fn are_same(one: &[u8], other: &[u8]) -> bool {
 
 impl ClientPool {
     /// Adds a message to the batch. Returns `false` if it does not belong there.
-    #[inline]
     pub(super) fn extend_batch(
         &mut self,
         batch: &mut Batch<'_>,
@@ -135,7 +131,6 @@ impl ClientPool {
     ///
     /// `packet` was just delivered with QoS 0 or 1, and ends with `payload`. Its successors are
     /// compared with their expected bytes instead of being decoded.
-    #[inline]
     pub(super) fn extend_batch_from_bytes(
         &mut self,
         batch: &mut Batch<'_>,
@@ -176,7 +171,6 @@ impl ClientPool {
     }
 
     /// Ends the batch and accounts for its messages.
-    #[inline]
     pub(super) fn end_batch(&mut self, batch: &mut Batch<'_>, now: Instant) {
         let Some(state) = batch.0.take() else {
             return;
@@ -196,7 +190,6 @@ impl ClientPool {
 
     /// Counts, measures and confirms `messages` unique deliveries that start at `first` and share
     /// its timestamps.
-    #[inline]
     pub(super) fn arrived(&mut self, origin: &Origin, first: &Stamp, messages: u32, now: Instant) {
         self.counters.delivered += u64::from(messages);
         self.measure(origin, first, messages.into(), now);
@@ -207,7 +200,6 @@ impl ClientPool {
     }
 
     /// Records the latencies of `messages` with the times of `stamp`.
-    #[inline]
     fn measure(&mut self, origin: &Origin, stamp: &Stamp, messages: u64, now: Instant) {
         let Some(requested_at) = origin.requested_at else {
             return;

@@ -12,7 +12,6 @@ use crate::limits::{QUEUED_BYTES_MAX, STALL_CHECK_INTERVAL, STALL_TIMEOUT};
 
 impl ClientPool {
     /// Credits one delivery of each message to its publisher, which may be on another worker.
-    #[inline]
     pub(super) fn confirm_deliveries(
         &mut self,
         origin: &Origin,
@@ -44,7 +43,6 @@ impl ClientPool {
     }
 
     /// Adds `count` confirmations to each of `sequences` in a publisher's window.
-    #[inline]
     pub(super) fn confirm(&mut self, at: usize, sequences: Range<u32>, count: u32, now: Instant) {
         if let Some(window) = &mut self.publishers[at].window
             && window.confirm(sequences, count, now)
@@ -54,7 +52,6 @@ impl ClientPool {
     }
 
     /// Queues a publisher for the next send pass.
-    #[inline]
     pub(super) fn queue_send(&mut self, at: usize) {
         let publisher = &mut self.publishers[at];
         if !publisher.is_send_queued {
@@ -65,7 +62,6 @@ impl ClientPool {
     }
 
     /// Handles a completed write with `left` bytes still queued.
-    #[inline]
     pub(super) fn writable(&mut self, local: u32, left: usize) {
         let member = &mut self.members[local as usize];
         member.queued = u32::try_from(left).unwrap_or(u32::MAX);

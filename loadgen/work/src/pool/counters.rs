@@ -70,7 +70,6 @@ impl Counters {
 
     /// The tally of the stage that contains `due`. Attributing by arrival time instead would hide a
     /// broker stall at the end of a stage.
-    #[inline]
     pub(super) fn tally_of(&mut self, due: Instant) -> &mut Tally {
         if self.current.contains(&due) {
             return &mut self.tally;
@@ -79,7 +78,6 @@ impl Counters {
     }
 
     /// The counters and histograms for a due time outside the current stage.
-    #[cold]
     fn late_tally(&mut self, due: Instant) -> &mut Tally {
         let after = self.stages.partition_point(|(began, _)| *began <= due);
         match self.stages.get(after.saturating_sub(1)) {

@@ -33,7 +33,6 @@ pub(super) struct Delivery<'a> {
 
 impl<'a> Delivery<'a> {
     /// A message with nothing but topic and payload.
-    #[inline]
     pub(super) const fn plain(plain: &PlainPublish<'a>, bytes: u32) -> Self {
         Self {
             topic: plain.topic,
@@ -52,7 +51,6 @@ impl ClientPool {
     ///
     /// Returns whether a request should get a response: it is intact, belongs to this run, and is
     /// either new or a retransmission whose first response may have been lost.
-    #[inline]
     pub(super) fn deliver<'a>(
         &mut self,
         local: u32,
@@ -113,7 +111,6 @@ impl ClientPool {
     }
 
     /// Whether the stream uses a topic per message and this one matches. Only 1 in 64 is compared.
-    #[cold]
     fn matches_sequence_topic(&self, delivery: &Delivery<'_>, stamp: &Stamp) -> bool {
         if self.audience.topic_hash(stamp.stream) != 0 {
             return false;
@@ -137,7 +134,6 @@ impl ClientPool {
     }
 
     /// Records a delivery on the wrong topic.
-    #[cold]
     fn misrouted(&mut self, local: u32, delivery: &Delivery<'_>, stamp: &Stamp) {
         let (client, _) = self.number(local);
         let topic = String::from_utf8_lossy(delivery.topic);
@@ -149,7 +145,6 @@ impl ClientPool {
     }
 
     /// Records a delivery with an unexpected QoS.
-    #[cold]
     fn downgraded(&mut self, local: u32, delivery: &Delivery<'_>, requested: Qos, stamp: &Stamp) {
         let (client, _) = self.number(local);
         let Stamp {
@@ -161,7 +156,6 @@ impl ClientPool {
     }
 
     /// Checks an ordered delivery against record `at`. Returns `false` for a duplicate.
-    #[inline]
     fn check(
         &mut self,
         local: u32,
@@ -175,7 +169,6 @@ impl ClientPool {
     }
 
     /// Records an unordered delivery. Returns `false` for a duplicate.
-    #[inline]
     fn count(&mut self, local: u32, at: u32, delivery: &Delivery<'_>, stamp: &Stamp) -> bool {
         let is_first = self.checker.count(at, stamp.sequence);
         if !is_first && let Some(observation) = self.observation(local, delivery, stamp) {
@@ -185,7 +178,6 @@ impl ClientPool {
     }
 
     /// Checks a message that is not the next one of its stream.
-    #[cold]
     fn check_out_of_sequence(
         &mut self,
         local: u32,
@@ -204,7 +196,6 @@ impl ClientPool {
     }
 
     /// Builds the checker's view of a delivery, or `None` if it must be ignored.
-    #[cold]
     fn observation(
         &self,
         local: u32,
@@ -282,7 +273,6 @@ impl ClientPool {
     }
 
     /// Handles a message that matches no tracked subscription: a response, a will or a stray.
-    #[cold]
     fn deliver_other(
         &mut self,
         local: u32,
@@ -342,7 +332,6 @@ impl ClientPool {
 
     /// Verifies the QoS of a first delivery. `requested` holds the subscription's QoS and whether it is
     /// shared.
-    #[inline]
     fn check_qos(
         &mut self,
         local: u32,
@@ -360,7 +349,6 @@ impl ClientPool {
     }
 
     /// Looks up the publisher of `stream` for a delivery tracked in record `at`.
-    #[inline]
     fn origin(&self, local: u32, at: u32, stream: u32) -> Option<Origin> {
         let (source, index) = self.source(stream)?;
         let member = &self.members[local as usize];
@@ -375,7 +363,6 @@ impl ClientPool {
     }
 
     /// The group that publishes a stream, and its publisher's index.
-    #[inline]
     pub(super) fn source(&self, stream: u32) -> Option<(Source, u32)> {
         self.sources.iter().find_map(|source| {
             let index = stream.wrapping_sub(source.first_stream);

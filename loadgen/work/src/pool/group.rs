@@ -161,7 +161,6 @@ impl MessageSettings {
     }
 
     /// Payload size of a message; deterministic, so that a retransmission is identical.
-    #[inline]
     pub(super) fn payload_bytes(&self, stream: u32, sequence: u32, seed: u64) -> u32 {
         if let Size::Fixed(bytes) = self.size {
             return bytes;

@@ -164,19 +164,16 @@ impl PublishHeader {
     }
 
     /// The complete header, provided that the payload size is constant.
-    #[inline]
     pub(super) fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
     /// Bytes from the start of the correlation data to the end, if there are any.
-    #[inline]
     pub(super) fn correlation_from_end(&self) -> Option<usize> {
         (self.correlation_from_end > 0).then(|| usize::from(self.correlation_from_end))
     }
 
     /// Appends the fixed and variable header for a payload of `payload` bytes.
-    #[inline]
     pub(super) fn write(
         &self,
         settings: &MessageSettings,
@@ -207,19 +204,16 @@ pub(super) fn packet_id_at(packet: &[u8], topic: &[u8]) -> usize {
 }
 
 /// The first byte of a PUBLISH without DUP.
-#[inline]
 fn first_byte(qos: Qos, retain: bool) -> u8 {
     0x30 | qos.bits() << 1 | u8::from(retain)
 }
 
 /// Narrows a header length to `u32`.
-#[inline]
 fn length_u32(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("header sizes are validated")
 }
 
 /// Appends a packet's first byte and its remaining length.
-#[inline]
 fn put_fixed_header(first: u8, remaining: u32, out: &mut Vec<u8>) {
     if remaining < 0x80 {
         out.extend_from_slice(&[first, low7(remaining)]);
@@ -258,7 +252,6 @@ impl Alias {
     }
 
     /// The header of the next message. The first message establishes the alias.
-    #[inline]
     pub(super) fn next(&mut self) -> &PublishHeader {
         if core::mem::replace(&mut self.is_known, true) {
             &self.without_topic

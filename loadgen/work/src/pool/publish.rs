@@ -34,7 +34,6 @@ impl ClientPool {
     }
 
     /// Whether a publisher could send a message now.
-    #[inline]
     pub(super) fn can_send(&self, at: usize) -> bool {
         let publisher = &self.publishers[at];
         let member = &self.members[publisher.member as usize];
@@ -47,7 +46,6 @@ impl ClientPool {
 
     /// Writes as many of `count` messages as flow control allows, and returns their number. The caller
     /// must then call [`Self::emit_send`].
-    #[inline]
     pub(super) fn send(
         &mut self,
         at: usize,
@@ -75,7 +73,6 @@ impl ClientPool {
     }
 
     /// Whether the topic of a publisher contains the sequence number.
-    #[inline]
     fn has_sequence_topic(&self, at: usize) -> bool {
         let group = &self.groups[usize::from(self.publishers[at].group)];
         group.settings.as_ref().is_some_and(|of| of.has_sequence)
@@ -83,7 +80,6 @@ impl ClientPool {
 
     /// Writes up to `count` messages and returns how many, which is fewer if they are large. The
     /// publisher must have capacity for all of them, and a current header.
-    #[inline]
     fn send_batch(
         &mut self,
         at: usize,
@@ -176,7 +172,6 @@ impl ClientPool {
     }
 
     /// Emits a send action for a member, covering the bytes written since the last call.
-    #[inline]
     pub(super) fn emit_send(&mut self, local: u32, now: Instant, out: &mut Out) {
         let (client, _) = self.number(local);
         let bytes = out.emit_send(client);

@@ -105,7 +105,6 @@ impl Publisher {
     }
 
     /// Appends the message as a PUBLISH to `out`.
-    #[inline]
     pub(super) fn write(
         &mut self,
         settings: &MessageSettings,
@@ -134,7 +133,6 @@ impl Publisher {
     /// Appends a batch of messages with the timestamps of `first`, stopping at `count` or once
     /// `bytes_max` is exceeded. Returns the number written: zero if their headers would differ in more
     /// than the packet id.
-    #[inline]
     pub(super) fn write_batch(
         &mut self,
         (settings, context): (&MessageSettings, PayloadContext<'_>),
@@ -170,7 +168,6 @@ impl Publisher {
         messages
     }
 
-    #[inline]
     fn stamp(&self, context: PayloadContext<'_>, message: &Outgoing) -> Stamp {
         Stamp {
             stream: self.stream,
@@ -182,7 +179,6 @@ impl Publisher {
     }
 
     /// Registers an in-flight message and allocates its packet id.
-    #[inline]
     pub(super) fn expect_acknowledgement(
         &mut self,
         qos: Qos,
@@ -200,7 +196,6 @@ impl Publisher {
     }
 
     /// Rotates the buckets of recent QoS 0 messages if the current one has expired.
-    #[inline]
     pub(super) fn note_recent(&mut self, now: Instant) {
         let since = now.as_nanos() - self.recent.marked_at.as_nanos().min(now.as_nanos());
         if since > RECENT_NANOS {

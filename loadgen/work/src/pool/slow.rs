@@ -41,7 +41,6 @@ impl SlowReaders {
 
 impl ClientPool {
     /// Charges `bytes` to a client's read rate, and pauses the client if it is exceeded.
-    #[cold]
     pub(super) fn read_slowly(&mut self, local: u32, bytes: usize, now: Instant, out: &mut Out) {
         let group = self.members[local as usize].group;
         let Reading::BytesPerSecond(rate) = self.plan.groups[usize::from(group)].reading else {
@@ -75,7 +74,6 @@ impl ClientPool {
 
     /// Handles a device's buffered packets up to the next message, and pauses there. The first message is handled too if
     /// its time `is_over`. A paused device does not read, which bounds its buffer.
-    #[cold]
     pub(super) fn run_device(&mut self, local: u32, is_over: bool, now: Instant, out: &mut Out) {
         if self.slow.read_until.contains_key(&local) {
             return;

@@ -28,7 +28,6 @@ impl Filler {
     /// # Panics
     ///
     /// If `bytes` is below 16 or exceeds the table.
-    #[inline]
     pub fn append(&self, bytes: u32, stamp: &Stamp, out: &mut Vec<u8>) {
         self.series(bytes as usize, stamp)
             .append(stamp.sequence, out);
@@ -37,7 +36,6 @@ impl Filler {
     /// Decodes the stamp of a payload received in `run`; `None` if the payload is corrupt.
     ///
     /// The filler of another run is not verified, because that run may have used another seed.
-    #[inline]
     #[must_use]
     pub fn read(&self, payload: &[u8], run: u32) -> Option<Stamp> {
         let stamp = Stamp::parse(payload, run)?;
@@ -49,15 +47,12 @@ impl Filler {
     }
 
     /// The payloads of `bytes` with the stream, run and timestamps of `stamp`.
-    #[inline]
     pub(crate) fn series(&self, bytes: usize, stamp: &Stamp) -> Series<'_> {
         Series::new(stamp, &self.table, bytes)
     }
 }
 
 /// Decodes a JSON payload, outside the hot path.
-#[cold]
-#[inline(never)]
 fn read_json(payload: &[u8]) -> Option<Stamp> {
     json::read(payload)
 }

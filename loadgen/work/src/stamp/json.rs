@@ -48,7 +48,6 @@ impl JsonPayloads {
     }
 
     /// The size of the payload that [`Self::append`] writes for this message.
-    #[inline(never)]
     pub(crate) fn bytes(&self, stream: u32, sequence: u32) -> u32 {
         let mut length = Length(CHECK.end + CLOSING.len());
         // All run IDs have the same length.
@@ -57,7 +56,6 @@ impl JsonPayloads {
     }
 
     /// Appends the payload of a message.
-    #[inline(never)]
     pub(crate) fn append(&self, stamp: &Stamp, out: &mut Vec<u8>) {
         let start = out.len();
         out.extend_from_slice(OPENING);

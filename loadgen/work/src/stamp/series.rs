@@ -1,10 +1,6 @@
 //! Encodes and verifies the payloads of one stream that share their size and timestamps.
 //!
 //! A payload is a *stamp*, the header that identifies the message, followed by pseudorandom *filler*.
-#![expect(
-    clippy::inline_always,
-    reason = "passing the stamp through memory stalls store forwarding, which dominates the cost"
-)]
 
 use core::ops::Range;
 
@@ -32,7 +28,6 @@ pub(crate) struct Series<'a> {
 }
 
 impl<'a> Series<'a> {
-    #[inline(always)]
     pub(super) fn new(stamp: &Stamp, table: &'a [u8], bytes: usize) -> Self {
         let (stream, run) = (u64::from(stamp.stream), u64::from(stamp.run) << 32);
         let intended = stamp.intended.as_nanos();
@@ -58,7 +53,6 @@ impl<'a> Series<'a> {
     }
 
     /// Appends the payload of message `sequence`.
-    #[inline(always)]
     pub(super) fn append(&self, sequence: u32, out: &mut Vec<u8>) {
         if self.is_long {
             out.extend_from_slice(self.long(sequence).map(u64::to_le_bytes).as_flattened());
@@ -69,7 +63,6 @@ impl<'a> Series<'a> {
     }
 
     /// Appends `header` and the payload for each of `sequences`.
-    #[inline]
     pub(crate) fn append_packets(&self, header: &[u8], sequences: Range<u32>, out: &mut Vec<u8>) {
         out.reserve(sequences.len() * (header.len() + LONG + self.filler_bytes) + SHORT_HEADER);
         // A fixed-size copy avoids a call to `memcpy`.
@@ -90,14 +83,12 @@ impl<'a> Series<'a> {
     }
 
     /// Whether `payload` is exactly that of message `sequence`.
-    #[inline(always)]
     pub(crate) fn matches(&self, payload: &[u8], sequence: u32) -> bool {
         let filler = self.strip_stamp(payload, sequence);
         filler.is_some() && filler == self.filler(sequence)
     }
 
     /// The rest of `payload`, if it starts with the stamp of message `sequence`.
-    #[inline(always)]
     pub(super) fn strip_stamp<'p>(&self, payload: &'p [u8], sequence: u32) -> Option<&'p [u8]> {
         if self.is_long {
             strip_words(payload, self.long(sequence))
@@ -107,7 +98,6 @@ impl<'a> Series<'a> {
     }
 
     /// The filler of message `sequence`; `None` if the table is too small.
-    #[inline(always)]
     pub(super) fn filler(&self, sequence: u32) -> Option<&'a [u8]> {
         // Odd factors give adjacent streams and sequence numbers different offsets.
         let mixed = self.stream.wrapping_mul(0x9e37_79b1) ^ sequence.wrapping_mul(0x85eb_ca6b);
@@ -116,7 +106,6 @@ impl<'a> Series<'a> {
     }
 
     /// The 32-byte stamp of message `sequence`, with its checksum.
-    #[inline(always)]
     fn long(&self, sequence: u32) -> [u64; 4] {
         let mut words = self.words;
         words[1] |= u64::from(sequence);
@@ -126,7 +115,6 @@ impl<'a> Series<'a> {
     }
 
     /// The 16-byte stamp of message `sequence`, with its checksum.
-    #[inline(always)]
     fn short(&self, sequence: u32) -> [u64; 2] {
         let low = self.words[0] | u64::from(sequence) << 40;
         let high = self.words[1] | u64::from(sequence) >> 24;
@@ -136,7 +124,6 @@ impl<'a> Series<'a> {
 }
 
 /// One word's term of the long checksum. With odd factors, changing one word changes the sum.
-#[inline(always)]
 const fn term(index: usize, word: u64) -> u64 {
     const FACTORS: [u64; 4] = [
         0x9e37_79b9_7f4a_7c15,
@@ -147,7 +134,6 @@ const fn term(index: usize, word: u64) -> u64 {
     (word ^ word >> 29).wrapping_mul(FACTORS[index])
 }
 
-#[inline(always)]
 fn strip_words<const N: usize>(payload: &[u8], words: [u64; N]) -> Option<&[u8]> {
     let (head, rest) = payload.split_at_checked(8 * N)?;
     let mut pairs = head.as_chunks::<8>().0.iter().zip(words);

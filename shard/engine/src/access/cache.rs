@@ -123,11 +123,6 @@ impl AclCache {
     }
 
     /// Like [`Self::find`], with a precomputed topic hash.
-    #[expect(
-        clippy::inline_always,
-        reason = "the call would take 20 of 150 instructions"
-    )]
-    #[inline(always)]
     pub(crate) fn find_hashed(
         &mut self,
         requester: Requester,
@@ -194,8 +189,6 @@ impl AclCache {
     }
 
     /// The entry for this action, even if expired or stale. `hash` is the topic hash.
-    #[expect(clippy::inline_always, reason = "as above")]
-    #[inline(always)]
     fn entry(
         &mut self,
         requester: Requester,

@@ -303,7 +303,6 @@ impl TenantPermit {
     }
 
     /// Adds to the tenant's totals what the client's connection has received and sent since the last call.
-    #[inline(never)]
     pub(crate) fn count_traffic(&self, received: Traffic, sent: Traffic) {
         use TenantTotal::{BytesReceived, BytesSent, MessagesReceived, MessagesSent};
         let (tenant, order) = (self.tenant(), Ordering::Relaxed);

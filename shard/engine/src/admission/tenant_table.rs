@@ -53,7 +53,6 @@ impl TenantTable {
         self.find(name).or_else(|| self.add(name))
     }
 
-    #[cold]
     fn add(&self, name: &str) -> Option<&Arc<Tenant>> {
         if name.is_empty() || name.contains(|it: char| "/+#:".contains(it) || it.is_control()) {
             return None;

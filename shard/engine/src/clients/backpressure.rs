@@ -58,7 +58,6 @@ impl Backpressure {
         }
     }
 
-    #[cold]
     fn look_up(&mut self, topic: TopicRef<'_>) -> Option<Block> {
         let filters = self.filters.as_ref()?;
         self.matches.clear();

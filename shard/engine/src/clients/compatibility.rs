@@ -27,7 +27,6 @@ impl Clients {
     }
 
     /// Writes packet ID 0 into an encoded acknowledgement if its request had that ID. No later packet is read in between.
-    #[cold]
     pub(crate) fn restore_zero_id(&mut self, key: ConnectionKey, packet: &mut [u8]) {
         if let Some(connection) = self.connections.get_mut(key)
             && let Some(pending) = &mut connection.pending
@@ -38,7 +37,6 @@ impl Clients {
     }
 
     /// Drops the denied will of the current CONNECT. Returns false if the client must be refused instead.
-    #[cold]
     pub(crate) fn withhold_will(&mut self, key: ConnectionKey) -> bool {
         let connection = self.connections.get_mut(key);
         let Some(connection) = connection.filter(|_| self.settings.emqx_compatibility) else {
@@ -54,7 +52,6 @@ impl Clients {
     }
 
     /// Gives the coming disconnect event the name that EMQX has for a reason code.
-    #[cold]
     pub(crate) fn set_emqx_reason_code(&mut self, key: ConnectionKey, reason: ReasonCode) {
         if let Some(name) = emqx_name(reason) {
             self.set_emqx_reason(key, name);

@@ -25,7 +25,6 @@ impl Clients {
 /// The hashes of the `groups` that already have a message.
 ///
 /// A record holds the XOR of its groups' hashes, so it is ignored if one of them no longer exists.
-#[inline]
 pub(crate) fn served(records: &[StoredReceipt], groups: &[GroupRoute]) -> Vec<u64> {
     if records.is_empty() {
         return Vec::new();

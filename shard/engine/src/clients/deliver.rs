@@ -97,7 +97,6 @@ impl Clients {
     }
 
     /// Queues a message that the client cannot take now, unless its window widens for it.
-    #[inline(never)]
     fn hold_back(
         &mut self,
         key: SessionKey,

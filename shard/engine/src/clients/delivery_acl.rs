@@ -227,13 +227,11 @@ impl Clients {
     }
 
     /// A group's first member on this shard that is not denied.
-    #[cold]
     pub(crate) fn allowed_member(&self, id: GroupId, group: &Group) -> Option<Member> {
         let mut members = group.members().iter();
         members.find(|it| !self.is_denied_in(id, it)).copied()
     }
 
-    #[inline(never)]
     fn is_denied_in(&self, id: GroupId, member: &Member) -> bool {
         let key = self.sessions.session_key(member.session);
         self.filtered.is_denied(key, id.into())
@@ -250,8 +248,6 @@ impl Clients {
         self.count_withheld(key, envelope, options)
     }
 
-    #[cold]
-    #[inline(never)]
     fn count_withheld(
         &mut self,
         key: SessionKey,

@@ -72,7 +72,6 @@ impl DeliveryFilter {
     }
 
     /// Whether a session gets the current message.
-    #[inline]
     pub(crate) fn admits(&mut self, session: Number) -> bool {
         self.tag.is_none() || self.admit(session.partition())
     }

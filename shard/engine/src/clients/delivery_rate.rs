@@ -82,7 +82,6 @@ impl DeliveryLimiter {
 
 impl Connection {
     /// Charges a delivery. Returns when it may be sent, or `None` for immediately.
-    #[inline]
     pub(crate) fn charge_delivery(
         &mut self,
         (listeners, counters): (&Listeners, &mut Counters),

@@ -182,7 +182,6 @@ impl RecentDiagnostics {
     }
 
     /// Records a diagnostic for a client.
-    #[cold]
     pub(crate) fn note(
         &mut self,
         client: &str,
@@ -194,7 +193,6 @@ impl RecentDiagnostics {
     }
 
     /// Records a diagnostic with the limit that caused it.
-    #[cold]
     pub(crate) fn note_with_limit(
         &mut self,
         client: &str,
@@ -265,7 +263,6 @@ impl RecentDiagnostics {
     }
 
     /// Records a message that was evicted from or refused by a client's queue.
-    #[cold]
     pub(crate) fn note_drop(
         &mut self,
         client: &ClientId,
@@ -335,7 +332,6 @@ impl Clients {
     }
 
     /// Records a diagnostic for a client.
-    #[cold]
     pub(crate) fn note(&mut self, key: SessionKey, cause: Cause, topic: Option<&str>) {
         if let Some(session) = self.sessions.get(key) {
             let (client, recent) = (session.client.as_str(), &mut self.diagnostics.recent);
@@ -344,7 +340,6 @@ impl Clients {
     }
 
     /// Counts acknowledged messages that a session removes without delivering them.
-    #[cold]
     pub(crate) fn discard(&mut self, key: SessionKey, reason: Discard, count: u64) {
         let client = self.sessions.get(key).map_or("", |it| it.client.as_str());
         self.counters.discard(reason, count, client);
@@ -369,7 +364,6 @@ impl Clients {
     }
 
     /// Notes that `limit` refused a message or subscription of a session's client.
-    #[cold]
     pub(crate) fn note_limit(&mut self, key: SessionKey, limit: &'static str, topic: Option<&str>) {
         if let Some(session) = self.sessions.get(key) {
             let (client, cause) = (session.client.as_str(), (Cause::LimitReached, None));
@@ -379,7 +373,6 @@ impl Clients {
     }
 
     /// Remembers the limit that is about to end or refuse a connection.
-    #[cold]
     pub(crate) fn set_limit(&mut self, key: ConnectionKey, limit: &'static str) {
         if let Some(connection) = self.connections.get_mut(key) {
             connection.pending_mut().limit = Some(limit);

@@ -28,7 +28,6 @@ pub(crate) struct Gaps {
 
 impl Gaps {
     /// Records that a group has a member. Returns true if the control plane does not know the group, and should ask for a report.
-    #[inline(never)]
     pub(crate) fn note_group(&mut self, hash: u64, name: &str, filter: &str) -> bool {
         let Some((_, hashes)) = &self.known else {
             return false;
@@ -44,7 +43,6 @@ impl Gaps {
     }
 
     /// Counts a message without any subscriber for the known groups that match its topic.
-    #[inline(never)]
     pub(crate) fn count_for_topic(&mut self, topic: TopicRef<'_>) {
         let Some((known, hashes)) = self.known.as_ref().filter(|it| !it.1.is_empty()) else {
             return;

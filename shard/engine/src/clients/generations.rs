@@ -85,7 +85,6 @@ impl Generations {
         self.has_rewrites
     }
 
-    #[cold]
     fn summarize(&mut self) {
         let current = &self.slots[usize::from(self.current.0)].settings;
         let used = self.slots.iter().filter(|slot| slot.connections > 0);

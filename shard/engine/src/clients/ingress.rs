@@ -91,7 +91,6 @@ impl Clients {
     }
 
     /// The encoded provenance with the author's names, if a stream stores the message.
-    #[inline]
     pub(crate) fn provenance_for_streams(
         &mut self,
         author: Author<'_>,

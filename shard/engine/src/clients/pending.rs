@@ -200,7 +200,6 @@ impl Connection {
         }
     }
 
-    #[inline(never)]
     fn consume_pending(&mut self, bytes: u32) {
         if let Some(pending) = self.pending.as_deref_mut() {
             pending.retained.consume(bytes);

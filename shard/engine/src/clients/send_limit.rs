@@ -70,7 +70,6 @@ impl Connection {
 
 impl Clients {
     /// A connection has exceeded its limit.
-    #[inline(never)]
     pub(super) fn begin_congestion(&mut self, key: ConnectionKey) {
         let Some(connection) = self.connections.get_mut(key) else {
             return;

@@ -31,7 +31,6 @@ impl Sessions {
     }
 
     /// A session's ID in the store, or `None` if it is only in memory.
-    #[inline]
     pub(crate) fn stored(&self, key: SessionKey) -> Option<Number> {
         let session = self.get(key)?;
         session.is_stored().then_some(session.number)

@@ -12,7 +12,6 @@ impl Clients {
     /// Adds the current stored rules to an authenticated client's grant. Returns `None` while they are being read.
     ///
     /// This runs again whenever the CONNECT is retried, so a session begins with all changes that the shard knows.
-    #[inline(never)]
     pub(crate) fn load_stored_rules(
         &mut self,
         key: ConnectionKey,

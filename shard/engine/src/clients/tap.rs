@@ -299,7 +299,6 @@ pub(crate) fn describe<'a>(
 }
 
 /// The ID of a message without a serial number: it was published before any rule could read one, or is below `$SYS`.
-#[cold]
 fn id_by_content(message: &MessageRef<'_>, received_ms: u64) -> u128 {
     let topic = message.topic.as_str().as_bytes();
     let parts = [topic, message.properties, message.payload].into_iter();

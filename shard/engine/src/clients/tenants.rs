@@ -86,7 +86,6 @@ impl Clients {
     /// # Errors
     ///
     /// The CONNACK reason code, and the limit.
-    #[inline(never)]
     pub(crate) fn admit_to_tenant(
         &self,
         client: &ClientId,

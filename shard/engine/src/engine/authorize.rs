@@ -438,7 +438,6 @@ impl AclHandler<'_> {
     }
 
     /// Passes a packet's ACL decisions to the tracer, if it traces rules.
-    #[cold]
     pub(crate) fn trace_decisions(
         &mut self,
         key: ConnectionKey,

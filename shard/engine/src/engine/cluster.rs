@@ -184,7 +184,6 @@ impl Engine {
             || self.cluster.is_warming_up(now)
     }
 
-    #[cold]
     fn arm_tick(&mut self, now: Instant) {
         let has_work = self.has_tick_work(now);
         if let Some(at) = self.cluster.ticker.end_turn(has_work, now) {

@@ -282,7 +282,6 @@ impl Engine {
     }
 
     /// Reports a will whose topic no client may use. Returns whether the client is refused for it.
-    #[cold]
     fn refuses_will(
         &mut self,
         key: ConnectionKey,
@@ -443,7 +442,6 @@ impl Engine {
     }
 
     /// Reports a connection that has no session, and closes it without a CONNACK.
-    #[cold]
     pub(super) fn fail_connect(
         &mut self,
         key: ConnectionKey,

@@ -190,7 +190,6 @@ impl Engine {
     }
 
     /// Routes the messages of a run one by one, up to the first that has to wait. Returns the bytes consumed.
-    #[inline(never)]
     fn route_run(
         &mut self,
         mut run: Admitted<'_>,
@@ -248,7 +247,6 @@ impl Engine {
     }
 
     /// Publishes a run that needs a step before it: its retained message was stored ahead, or it must be [normalized](normalize).
-    #[cold]
     fn publish_prepared(
         &mut self,
         key: ConnectionKey,

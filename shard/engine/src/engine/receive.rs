@@ -57,11 +57,6 @@ impl Engine {
         received
     }
 
-    #[expect(
-        clippy::inline_always,
-        reason = "the call would take a twentieth of the instructions of a simple publish"
-    )]
-    #[inline(always)]
     fn receive(
         &mut self,
         key: ConnectionKey,
@@ -118,7 +113,6 @@ impl Engine {
 
     /// Like [`Self::receive_packet`] for a waiting connection. Only acknowledgements and DISCONNECT pass the wait for an earlier
     /// will, so that a DISCONNECT is not left unread until a takeover or a move publishes the new will.
-    #[cold]
     fn receive_behind_will(
         &mut self,
         key: ConnectionKey,
@@ -144,7 +138,6 @@ impl Engine {
     }
 
     /// Applies the packet at the start of `rest` and gives its size, or what the driver does next.
-    #[inline(never)]
     fn receive_packet(
         &mut self,
         key: ConnectionKey,
@@ -273,7 +266,6 @@ impl Engine {
     }
 
     /// Whether a malformed packet is decoded again with [`Packet::decode_lenient`].
-    #[cold]
     pub(super) fn is_lenient(&self) -> bool {
         self.clients.settings.emqx_compatibility
     }
@@ -287,7 +279,6 @@ impl Engine {
     }
 
     /// Replaces the error in `decoded` with the packet, if its faults are tolerated.
-    #[cold]
     fn decode_leniently<'a>(
         &mut self,
         key: ConnectionKey,
@@ -308,7 +299,6 @@ impl Engine {
         }
     }
 
-    #[cold]
     fn handle_malformed_publish(
         &mut self,
         key: ConnectionKey,

@@ -120,7 +120,6 @@ impl Engine {
         }
     }
 
-    #[inline(never)]
     fn run_replays(&mut self, key: SessionKey, now: Instant, out: &mut Outputs) {
         let here = self.info.shard;
         for _ in 0..PUMP_MESSAGES_MAX {

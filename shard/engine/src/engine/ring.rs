@@ -18,7 +18,6 @@ impl Engine {
     /// The driver should hold its next entry until [`Self::handle_timeout`] clears this. Otherwise
     /// that call also has to finish the deferred entry.
     #[must_use]
-    #[inline]
     pub fn defers_entries(&self, from: ShardId) -> bool {
         self.budget.has_entry_of(from)
     }
@@ -38,7 +37,6 @@ impl Engine {
         }
     }
 
-    #[cold]
     fn finish_entry(&mut self, from: ShardId, now: Instant, out: &mut Outputs) {
         while self.defers_entries(from) {
             self.continue_entries(now, out);
@@ -46,7 +44,6 @@ impl Engine {
     }
 
     // Inlining would impose this large stack frame on all inputs.
-    #[inline(never)]
     pub(super) fn handle_ring_message(
         &mut self,
         from: ShardId,
@@ -159,7 +156,6 @@ impl Engine {
     }
 
     /// Delivers a batch to the recipients that its sender chose, from byte `done` on. Returns where the budget ended.
-    #[inline(never)]
     fn deliver_addressed(
         &mut self,
         from: ShardId,

@@ -47,7 +47,6 @@ impl Engine {
     }
 
     /// Handles a client's packets up to its first request, and pauses it there. `None` if there is no request.
-    #[cold]
     pub(super) fn receive_while_stopping(
         &mut self,
         key: ConnectionKey,
@@ -67,7 +66,6 @@ impl Engine {
     }
 
     /// Does one turn's work, and arranges the next call.
-    #[cold]
     pub(super) fn advance_stop(&mut self, now: Instant, out: &mut Outputs) {
         let mut load = self.workload();
         self.stopping.observe(&load, now);

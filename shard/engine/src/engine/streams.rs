@@ -106,7 +106,6 @@ impl Engine {
     }
 
     /// Runs the leaders and readers that have work.
-    #[inline(never)]
     pub(super) fn run_streams(&mut self, now: Instant, out: &mut Outputs) {
         self.streams.begin_run();
         while let Some(index) = self.streams.next_due() {

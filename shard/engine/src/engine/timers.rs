@@ -61,7 +61,6 @@ impl Engine {
         self.settle(now, out);
     }
 
-    #[cold]
     fn continue_long_work(&mut self, now: Instant, out: &mut Outputs) {
         self.has_long_work = self.broadcast_handler().advance(out);
         self.shard_event(ShardEvent::LongWork, now, out);

@@ -91,8 +91,6 @@ impl<'a> PublishBatchRef<'a> {
     }
 
     /// Parses the packet at byte offset `at`, and also returns its raw bytes.
-    #[expect(clippy::inline_always, reason = "its result must stay in registers")]
-    #[inline(always)]
     pub(crate) fn parse(&self, at: usize) -> Option<(RawPublish<'a>, &'a [u8])> {
         let rest = self.bytes.get(at..)?;
         let (plain, size) = RawPublish::parse(rest, self.sender.version)?;

@@ -97,7 +97,6 @@ pub struct Outputs {
 
 impl Outputs {
     /// Clears the buffer and keeps its capacity.
-    #[inline]
     pub fn clear(&mut self) {
         self.actions.clear();
         self.bytes.clear();
@@ -117,8 +116,6 @@ impl Outputs {
     }
 
     /// Sends bytes to a connection, merging with the previous action if the ranges are adjacent.
-    #[expect(clippy::inline_always, reason = "runs for every delivery")]
-    #[inline(always)]
     pub(crate) fn send(
         &mut self,
         connection: ConnectionKey,

@@ -266,7 +266,6 @@ impl Journal {
     }
 
     /// Requests an immediate sync of everything appended so far.
-    #[inline]
     pub(crate) fn request_sync(&mut self) {
         if self.batches.is_empty() && self.last > self.durable && !self.is_last_urgent {
             // The batch is already submitted, so an empty urgent batch triggers the sync.

@@ -38,7 +38,6 @@ impl MessageRange {
     }
 
     /// A range that includes both.
-    #[inline(never)]
     pub(super) fn join(self, other: Self) -> Self {
         let (one, other) = (self.positions(), other.positions());
         let (start, end) = (one.start.min(other.start).0, one.end.max(other.end).0);

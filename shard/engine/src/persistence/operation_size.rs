@@ -7,7 +7,6 @@ use store_model::{Enqueue, Operation, StreamWrite};
 /// The estimated size of an operation without a message.
 pub(super) const OPERATION_BYTES: u64 = 64;
 
-#[inline]
 pub(super) fn size_bytes(operation: &Operation) -> u64 {
     let message = match operation {
         Operation::Delay { message, .. }

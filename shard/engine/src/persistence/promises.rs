@@ -47,7 +47,6 @@ impl Promises {
     }
 
     /// Takes the last durable batch, and returns the last watermark that is reached.
-    #[cold]
     pub(super) fn reached(&mut self, durable: u64) -> u64 {
         while let Some(oldest) = self.open.first_entry() {
             if oldest.get().last.is_none_or(|it| it > durable) {

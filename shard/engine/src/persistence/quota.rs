@@ -95,7 +95,6 @@ impl Quota {
 
     /// Exchanges the usage with the other shards, and takes over their debt if this one is above its limit.
     /// Returns whether it uses more than its part, and so has to repeat this even while it is idle.
-    #[inline]
     pub(crate) fn exchange(&mut self) -> bool {
         let (admitted, part) = (core::mem::take(&mut self.admitted), self.part());
         let Some(pool) = &mut self.pool else {

@@ -42,7 +42,6 @@ impl Shares {
         }
     }
 
-    #[inline(never)]
     pub(super) fn tenant_of(&self, client: &ClientId) -> TenantId {
         let id = client.as_str();
         let prefix = ClientId::within_tenant(id).and_then(|own| id.strip_suffix(own));
@@ -50,7 +49,6 @@ impl Shares {
     }
 
     /// Counts a session that begins or, with -1, ends.
-    #[inline(never)]
     pub(super) fn count_session(&mut self, client: &ClientId, change: i64) {
         let id = self.tenant_of(client);
         let share = self.tenants.entry(id).or_default();
@@ -70,7 +68,6 @@ impl Shares {
     }
 
     /// Adds to the bytes of a tenant that has sessions or bytes.
-    #[inline(never)]
     pub(super) fn add_bytes(&mut self, id: TenantId, change: i64) {
         let Some(share) = self.tenants.get_mut(&id) else {
             return;

@@ -55,7 +55,6 @@ impl Watermarks {
     }
 
     /// Merges in the watermarks of `other`.
-    #[inline]
     pub(crate) fn join(&mut self, other: &Self) {
         let Some((shard, mark)) = other.first else {
             return;
@@ -141,7 +140,6 @@ impl DurableWaiters {
         self.unmet_held(waits)
     }
 
-    #[cold]
     fn unmet_held(&self, waits: &Watermarks) -> Option<(ShardId, u64)> {
         let (_, mark) = waits.marks().find(|(shard, _)| *shard == CONFIRMED_RANGE)?;
         let last = self

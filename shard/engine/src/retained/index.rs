@@ -82,7 +82,6 @@ impl Deref for RetainedIndex {
     }
 }
 
-#[inline(never)]
 fn fits(tenants: &TenantTable, messages: &Retained, message: &Message) -> bool {
     let name = tenant_of(message.topic().as_str());
     let Some(tenant) = name.and_then(|it| tenants.find_or_add(it)) else {
@@ -97,7 +96,6 @@ fn fits(tenants: &TenantTable, messages: &Retained, message: &Message) -> bool {
     !is_full && excess == 0 || old().is_some_and(|it| it.cost_bytes() as u64 >= excess)
 }
 
-#[inline(never)]
 fn charge(tenants: &TenantTable, message: &Message, count: i64) {
     let name = tenant_of(message.topic().as_str());
     if let Some(tenant) = name.and_then(|it| tenants.find_or_add(it)) {

@@ -92,7 +92,6 @@ impl<'a> DeliveryOptions<'a> {
 
 impl<'a> Envelope<'a> {
     /// Wraps a message that borrows from its packet.
-    #[inline]
     pub(crate) fn borrowed(message: MessageRef<'a>, now: Instant) -> Self {
         let expiry_remaining_s = message.expiry.remaining_s(now);
         Self {
@@ -224,7 +223,6 @@ impl Encoded {
 }
 
 /// Converts a byte offset or length to `u32`.
-#[inline]
 #[expect(
     clippy::cast_possible_truncation,
     reason = "`try_from` takes three times the instructions"

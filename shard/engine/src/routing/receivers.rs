@@ -13,7 +13,6 @@ pub(crate) enum Receivers<'a> {
 
 impl<'a> Receivers<'a> {
     /// The subscribers of `matches`; `None` if a session has several of these filters, whose options must be merged.
-    #[inline]
     pub(crate) fn of(
         matches: &[FilterId],
         index: &'a Index,
@@ -31,11 +30,6 @@ impl<'a> Receivers<'a> {
     }
 
     /// The subscriber, if there is exactly one.
-    #[expect(
-        clippy::inline_always,
-        reason = "the call would cost more than the test"
-    )]
-    #[inline(always)]
     pub(crate) fn only(self) -> Option<Subscriber> {
         match self {
             Self::Filter(filter) => filter.only_subscriber(),
@@ -59,7 +53,6 @@ impl<'a> Receivers<'a> {
     }
 
     /// Calls `each` in ascending order of sessions.
-    #[inline]
     pub(crate) fn for_each(self, each: impl FnMut(Subscriber)) {
         match self {
             Self::Filter(filter) => filter.for_each_subscriber(each),
@@ -68,7 +61,6 @@ impl<'a> Receivers<'a> {
     }
 }
 
-#[inline(never)]
 fn list_by_session(matches: &[FilterId], index: &Index, list: &mut Vec<Subscriber>) {
     list.clear();
     for id in matches {

@@ -82,8 +82,6 @@ impl Router {
 
     /// The route of a topic if the fast path may use it, with the index that has its filters. `checks` are those of
     /// [`RouteCache::current`].
-    #[expect(clippy::inline_always, reason = "it only splits a borrow")]
-    #[inline(always)]
     pub(crate) fn current<'a>(
         &'a mut self,
         topic: &'a [u8],

@@ -43,7 +43,6 @@ impl RuleCounters {
     }
 
     /// Adds one in the thread's `slot`, or in the last if there is none of this number.
-    #[inline]
     pub fn add(&self, slot: usize, count: RuleCount) {
         self.0[slot.min(self.0.len() - 1)].0[count as usize].fetch_add(1, Relaxed);
     }

@@ -140,7 +140,6 @@ impl Progress {
     }
 
     /// Whether an attempt of the rule, which may have been changed since, has succeeded before.
-    #[cold]
     pub(super) fn has_done(&self, attempt: Attempt<'_>) -> bool {
         let wanted = tag(attempt.actions, attempt.action);
         let action = self.actions.iter().position(|it| *it == wanted);

@@ -380,7 +380,6 @@ impl Run<'_> {
         Ok(())
     }
 
-    #[cold]
     fn count_dropped(&mut self, buffer: &BufferTarget) {
         buffer.level.count_dropped();
         if self.lineage.is_acknowledged {

@@ -193,7 +193,6 @@ impl Leadership {
         }
     }
 
-    #[cold]
     fn resign(&mut self, now: Instant, out: &mut Vec<Output>) {
         if self.retry_at.is_none() {
             self.retry_at = Some(now + RETRY_INTERVAL);

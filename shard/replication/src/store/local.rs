@@ -26,7 +26,6 @@ impl ReplicatedStore {
 
     /// Whether a batch of the local store is on disk, regardless of commits and holds.
     #[must_use]
-    #[inline]
     pub fn is_synced(&self, batch: LocalBatch) -> bool {
         !self.has_failed && batch <= self.disk.durable()
     }

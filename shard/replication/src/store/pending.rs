@@ -16,7 +16,6 @@ impl ReplicatedStore {
 
     /// Whether [`Self::poll`] and [`Self::flush`] would do nothing.
     #[must_use]
-    #[inline]
     pub fn is_idle(&self) -> bool {
         self.events.is_empty()
             && self.sending.is_empty()

@@ -116,7 +116,6 @@ impl<'a> Call<'a> {
     }
 
     /// The error for argument `at` having the wrong type or value.
-    #[cold]
     pub(super) fn wrong(&self, at: usize, expected: &'static str) -> EvalError {
         EvalError::Argument {
             function: self.function.name(),
@@ -126,7 +125,6 @@ impl<'a> Call<'a> {
         }
     }
 
-    #[cold]
     pub(super) fn invalid(&self, problem: &'static str) -> EvalError {
         EvalError::invalid(self.function.name(), problem)
     }

@@ -243,7 +243,6 @@ impl<'a> Event<'a> {
     }
 
     /// The payload of its message.
-    #[inline]
     pub(crate) fn payload(&self) -> Option<&'a [u8]> {
         match *self {
             Self::Recorded { columns } => {
@@ -267,7 +266,6 @@ impl<'a> Event<'a> {
 
     /// Its message, if it is about one.
     #[must_use]
-    #[inline]
     pub fn message(&self) -> Option<&'a Message<'a>> {
         match *self {
             Self::Publish { message, .. }
@@ -280,7 +278,6 @@ impl<'a> Event<'a> {
 
     /// The client that it is about, if any. For a delivery, that is the subscriber.
     #[must_use]
-    #[inline]
     pub fn client(&self) -> Option<&'a Client<'a>> {
         match *self {
             Self::Publish { client, .. }

@@ -23,7 +23,6 @@ pub(crate) fn read<'a>(cx: &Context<'a>, column: Column) -> Result<Value<'a>> {
     }
 }
 
-#[cold]
 fn simulated<'a>(
     cx: &Context<'a>,
     kind: EventKind,
@@ -52,7 +51,6 @@ fn simulated<'a>(
     of_event(cx, &sample, column)
 }
 
-#[inline(always)]
 fn of_event<'a>(cx: &Context<'a>, event: &Event<'a>, column: Column) -> Result<Value<'a>> {
     Ok(match column {
         C::Payload if let Some(message) = event.message() => message.payload.into(),

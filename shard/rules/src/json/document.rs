@@ -78,7 +78,6 @@ impl<'a> Node<'a> {
     }
 
     /// The value with everything in it.
-    #[inline]
     pub(crate) fn decode(self, cx: &Context<'a>) -> Result<Value<'a>> {
         cx.step(self.spans.len() / 2)?;
         cx.read(self.source().len())?;
@@ -113,7 +112,6 @@ impl<'a> Node<'a> {
         })
     }
 
-    #[inline(always)]
     fn string(self, cx: &Context<'a>) -> Result<&'a [u8]> {
         match self.shape() {
             Shape::String => Ok(self.source()),
@@ -145,7 +143,6 @@ impl<'a> Node<'a> {
     }
 }
 
-#[cold]
 fn unescaped<'a>(cx: &Context<'a>, mut rest: &[u8]) -> Result<&'a [u8]> {
     let mut text = Buffer::new(cx);
     while let Some(at) = memchr::memchr(b'\\', rest) {

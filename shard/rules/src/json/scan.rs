@@ -69,12 +69,10 @@ struct Scanner<'a> {
 
 impl Scanner<'_> {
     /// The byte at `at`. Past the end it is 0, which is valid nowhere.
-    #[inline(always)]
     fn byte(self, at: usize) -> u8 {
         self.text.get(at).copied().unwrap_or(0)
     }
 
-    #[inline(always)]
     fn skip_space(self, mut at: usize) -> usize {
         while matches!(self.byte(at), b' ' | b'\n' | b'\r' | b'\t') {
             at += 1;
@@ -83,7 +81,6 @@ impl Scanner<'_> {
     }
 
     /// Optional white space, then `byte`.
-    #[inline(always)]
     fn punctuation(self, mut at: usize, byte: u8) -> Scanned {
         if self.byte(at) != byte {
             cold_path();
@@ -96,7 +93,6 @@ impl Scanner<'_> {
     }
 
     /// Optional white space, then a value.
-    #[inline(always)]
     fn value(self, mut at: usize, depth: usize, spans: &mut Vec<Span>) -> Scanned {
         if self.byte(at) <= b' ' {
             at = self.skip_space(at);
@@ -120,7 +116,6 @@ impl Scanner<'_> {
     }
 
     /// What `printf` and JavaScript write for a float that JSON cannot express. It reads as `null`.
-    #[cold]
     fn not_finite(self, start: usize) -> Scanned {
         let at = start + usize::from(self.byte(start) == b'-');
         let is_next = |word: &&[u8]| {
@@ -132,7 +127,6 @@ impl Scanner<'_> {
     }
 
     /// The object or array that `CLOSE` ends.
-    #[inline(never)]
     fn container<const CLOSE: u8>(
         self,
         start: usize,
@@ -170,7 +164,6 @@ impl Scanner<'_> {
     }
 
     /// The rest of a string after its opening quote.
-    #[inline(always)]
     fn string(self, start: usize, spans: &mut Vec<Span>) -> Scanned {
         let (mut shape, mut end) = (Shape::String, skip_unescaped(self.text, start));
         if self.byte(end) != b'"' {
@@ -181,7 +174,6 @@ impl Scanner<'_> {
     }
 
     /// The content of a string from its first escape on.
-    #[cold]
     fn escaped(self, mut at: usize) -> Scanned {
         while self.byte(at) != b'"' {
             let (_, length) = unescape(&self.text[at..]).ok_or(syntax(at))?;
@@ -190,14 +182,12 @@ impl Scanner<'_> {
         Ok(at)
     }
 
-    #[inline(always)]
     fn word(self, at: usize, word: &[u8]) -> Scanned {
         let is_next = self.text[at..].starts_with(word);
         is_next.then_some(at + word.len()).ok_or(syntax(at))
     }
 
     /// A number from its first digit on.
-    #[inline(always)]
     fn unsigned(self, start: usize) -> Scanned {
         let mut at = start + 1;
         if self.byte(start) != b'0' {
@@ -213,7 +203,6 @@ impl Scanner<'_> {
         Ok(at)
     }
 
-    #[inline(always)]
     fn digits(self, start: usize) -> Scanned {
         let at = skip_digits(self.text, start);
         if at == start { Err(syntax(at)) } else { Ok(at) }

@@ -33,7 +33,6 @@ pub(crate) fn to_lossy_json<'a>(cx: &Context<'a>, value: &Value<'_>) -> Result<&
 }
 
 /// Appends a string unchanged, undefined as `undefined`, and any other value as JSON.
-#[inline]
 pub(crate) fn write_text(out: &mut Buffer<'_, '_, u8>, value: &Value<'_>) -> Result<()> {
     match value {
         Value::String(bytes) => out.extend(bytes),
@@ -122,7 +121,6 @@ fn write_escaped(out: &mut Buffer<'_, '_, u8>, mut text: &[u8]) -> Result<()> {
     }
 }
 
-#[cold]
 fn write_binary(out: &mut Buffer<'_, '_, u8>, bytes: &[u8], binary: Binary<'_>) -> Result<()> {
     for chunk in bytes.utf8_chunks() {
         write_escaped(out, chunk.valid().as_bytes())?;
@@ -136,7 +134,6 @@ fn write_binary(out: &mut Buffer<'_, '_, u8>, bytes: &[u8], binary: Binary<'_>) 
     Ok(())
 }
 
-#[cold]
 fn not_text(member: &[u8]) -> EvalError {
     EvalError::NotText(match member {
         b"" => "a string".into(),

@@ -47,7 +47,6 @@ impl Device {
     }
 
     /// Appends MQTT bytes and patches in `packet_id` at its offset. Returns whether nothing was staged before.
-    #[inline(never)]
     pub(crate) fn stage(
         &mut self,
         bytes: &[u8],
@@ -91,7 +90,6 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    #[inline(never)]
     pub(crate) fn new(gateway: &GatewayTransport, peer: SocketAddr) -> Self {
         Self {
             device: Device::new(gateway),

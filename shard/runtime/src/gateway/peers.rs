@@ -63,7 +63,6 @@ impl Default for Gateways {
 }
 
 impl Gateways {
-    #[inline]
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         if self.timers.0.is_empty() {
             return None;
@@ -72,7 +71,6 @@ impl Gateways {
     }
 
     /// Stages MQTT bytes for a connection's translator. Returns whether nothing was staged before.
-    #[inline(never)]
     pub(crate) fn stage(
         &mut self,
         connection: ConnectionKey,

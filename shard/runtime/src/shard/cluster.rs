@@ -14,7 +14,6 @@ use cluster_link::{Peer, PeerSet};
 
 impl Shard {
     /// Handles cluster commands and input from other nodes, and reports link progress to the engine.
-    #[inline(never)]
     pub(super) fn serve_nodes(&mut self) {
         self.poll_cluster_commands();
         self.serve_channels();
@@ -23,7 +22,6 @@ impl Shard {
     }
 
     /// Sends pending frames and acknowledgements, and updates the link metrics.
-    #[inline(never)]
     pub(super) fn flush_nodes(&mut self) {
         let Some(cluster) = &mut self.cluster else {
             return;
@@ -54,7 +52,6 @@ impl Shard {
     }
 
     /// Queues an entry for another node. Nodes are numbered after the local shards.
-    #[cold]
     pub(super) fn push_to_node(&mut self, to: ShardId, entry: RingMessage) {
         let index = to.index() - self.rings.len() - 1;
         let Some(cluster) = &mut self.cluster else {
@@ -69,7 +66,6 @@ impl Shard {
     }
 
     /// Handles a readiness or failure event on a link's socket.
-    #[inline(never)]
     pub(super) fn node_readable(&mut self, link_id: LinkId, socket: SocketKey, ended: bool) {
         if let Some(cluster) = &mut self.cluster {
             cluster.mark_readable(link_id, socket, ended);

@@ -20,7 +20,6 @@ use crate::gateway::{PeerKey, Timer};
 use crate::limits::GATEWAY_TIMERS_PER_TURN_MAX;
 
 impl Shard {
-    #[inline(never)]
     pub(super) fn run_gateway_timers(&mut self) {
         for _ in 0..GATEWAY_TIMERS_PER_TURN_MAX {
             match self.state.gateways.timers.expired(self.state.now) {
@@ -32,7 +31,6 @@ impl Shard {
     }
 
     /// Answers [`shard_engine::AdminQuery::Gateway`].
-    #[inline(never)]
     pub(super) fn query_translators(
         &mut self,
         request_id: ControlRequestId,

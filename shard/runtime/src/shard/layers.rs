@@ -28,7 +28,6 @@ impl Shard {
     ///
     /// Signing takes up to a millisecond, so it runs on the worker thread.
     /// An overloaded shard starts none, and they wait up to their CONNECT timeout.
-    #[inline(never)]
     pub(super) fn advance_handshakes(&mut self) {
         while let Some(result) = self.handshakes.poll() {
             let (state, connection) = (&mut self.state, result.connection);
@@ -267,7 +266,6 @@ impl Shard {
     }
 
     /// Runs the layers' pending work before a read. Returns `true` if the read must be skipped.
-    #[inline(never)]
     pub(super) fn serve_layers(&mut self, connection: ConnectionKey) -> bool {
         let state = &mut self.state;
         let (Some(io), Some(transport)) = (
@@ -297,7 +295,6 @@ impl Shard {
     }
 
     /// Frames, encrypts and queues the staged output of all connections.
-    #[inline(never)]
     pub(super) fn seal_staged(&mut self) {
         let mut staged = core::mem::take(&mut self.state.staged);
         let mut payload_writes = 0;
@@ -333,7 +330,6 @@ impl Shard {
 
     /// Moves staged output to the socket. Returns whether the connection has a translator, whose staged packets must be
     /// flushed separately.
-    #[inline]
     pub(super) fn seal(&mut self, connection: ConnectionKey) -> bool {
         let state = &mut self.state;
         let (Some(io), Some(transport)) = (

@@ -99,7 +99,6 @@ impl Listening {
 }
 
 impl Shard {
-    #[inline(never)]
     pub(super) fn accept(&mut self, listener: ListenerKey, socket: OwnedFd) {
         if self.state.stopping.is_some() {
             return;
@@ -161,7 +160,6 @@ impl Shard {
     }
 
     /// Accepts a connection from inside the process, which has no transport layers.
-    #[cold]
     fn accept_local(&mut self, local: LocalConnection) {
         match self
             .engine
@@ -211,7 +209,6 @@ impl Shard {
     }
 
     /// Applies and acknowledges all queued listener commands.
-    #[inline(never)]
     pub(super) fn poll_listener_commands(&mut self) {
         while let Some(command) = self.commands.receive() {
             self.apply_command(*command);

@@ -73,7 +73,6 @@ impl Shard {
     }
 
     /// Serves pending connections until the turn's budget is spent.
-    #[inline(never)]
     pub(super) fn serve_pending(&mut self) {
         let waiting = self.state.pending_connections.queue.len();
         // A reply from another shard may just have resumed a connection that one of these would take over.

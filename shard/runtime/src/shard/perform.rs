@@ -15,7 +15,6 @@ use crate::unread::Unread;
 
 impl Shard {
     /// Performs all outputs in order and empties them.
-    #[inline]
     pub(super) fn perform(&mut self) {
         if self.state.out.is_empty() {
             self.state.out.bytes.clear();
@@ -24,7 +23,6 @@ impl Shard {
         }
     }
 
-    #[inline(never)]
     fn perform_all(&mut self) {
         self.engine.divert_proxied(&mut self.state.out);
         let mut actions = core::mem::take(&mut self.state.performing);
@@ -40,7 +38,6 @@ impl Shard {
     }
 
     /// Sends large payloads while they are in the CPU's cache. Later payloads then reuse their memory.
-    #[cold]
     fn flush_large_sends(&mut self) {
         for socket in self.state.large_sends.drain(..) {
             self.driver.flush_socket(socket);
@@ -174,7 +171,6 @@ impl Shard {
         }
     }
 
-    #[inline(never)]
     fn hand_over(&mut self, connection: ConnectionKey, to: ShardId, handover: Handover) {
         let Some(io) = self.state.connections.remove(connection) else {
             return self.rings_to(to).discard_slot();
@@ -207,7 +203,6 @@ impl Shard {
         }
     }
 
-    #[inline(never)]
     fn send_control(&mut self, output: Box<ControlOutput>) {
         if matches!(*output, ControlOutput::Stopped) {
             self.engine_stopped();

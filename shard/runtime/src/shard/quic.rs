@@ -25,7 +25,6 @@ pub(super) fn client_tag(connection: ConnectionKey) -> u64 {
 
 impl Shard {
     /// Passes received datagrams to the endpoints. Handshakes are deferred to the end of the turn.
-    #[inline(never)]
     pub(super) fn receive_quic_datagrams(&mut self) {
         for index in 0..self.quic.len() {
             let listener = self.quic.get_mut(index);
@@ -56,7 +55,6 @@ impl Shard {
 
     /// Starts a limited number of handshakes, because each costs a signature. The next turn follows without a sleep and
     /// sends the responses. An overloaded shard starts none and refuses further clients.
-    #[inline(never)]
     pub(super) fn start_quic_handshakes(&mut self) {
         if self.engine.is_overloaded() {
             return;
@@ -123,7 +121,6 @@ impl Shard {
     }
 
     /// Sends the endpoints' datagrams until the driver is full. A send completion then wakes the shard for the rest.
-    #[inline(never)]
     pub(super) fn send_datagrams(&mut self) {
         let now = self.state.now;
         for listener in self.quic.iter_mut() {
@@ -138,7 +135,6 @@ impl Shard {
     }
 
     /// Handles the messages in the QUIC ring from one shard.
-    #[inline(never)]
     pub(super) fn poll_quic_ring(&mut self, index: usize) {
         for _ in 0..QUIC_MESSAGES_PER_TURN_MAX {
             match self.rings[index].quic_rings.consumer.pop() {

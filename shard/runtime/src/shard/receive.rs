@@ -221,7 +221,6 @@ impl Shard {
         }
     }
 
-    #[inline(never)]
     fn accept_transfer(&mut self, transfer: Transfer) {
         let Transfer {
             handover,

@@ -38,7 +38,6 @@ impl RevocationPass {
 
 impl Shard {
     /// Begins a pass, unless one is running or nothing is revoked.
-    #[inline(never)]
     pub(super) fn begin_revocation_pass(&mut self) {
         let acceptors = self.listening.transports.iter().map(|transport| {
             Some(transport.tls.as_ref()?.current()).filter(|it| it.has_revocations())
@@ -54,7 +53,6 @@ impl Shard {
     }
 
     /// Takes one step, and schedules the next unless the pass is complete.
-    #[cold]
     pub(super) fn continue_revocation_pass(&mut self, mut pass: Box<RevocationPass>) {
         for _ in 0..REVOCATION_CHECKS_PER_STEP_MAX {
             if self.check_next_connection(&mut pass).is_none()

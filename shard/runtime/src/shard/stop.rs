@@ -37,7 +37,6 @@ impl Shard {
     }
 
     /// Starts or advances the shutdown.
-    #[inline(never)]
     pub(super) fn poll_shutdown(&mut self) {
         if self.should_begin_shutdown() {
             let deadline = self.state.now + self.grace;
@@ -64,7 +63,6 @@ impl Shard {
     }
 
     /// Exchanges progress with the other shards.
-    #[cold]
     fn advance_shutdown(&mut self) {
         let Some(stopping) = &mut self.state.stopping else {
             return;
@@ -141,7 +139,6 @@ impl Shard {
 
     /// Whether the event loop should end. A drained shard keeps running until all shards are drained: they may still
     /// publish wills to its sessions, or have clients whose datagrams arrive on its socket.
-    #[inline(never)]
     pub(super) fn should_exit(&mut self) -> bool {
         if self.shutdown.command() == Command::Halt {
             warn!(

@@ -25,7 +25,6 @@ impl Shard {
 
     /// Feeds stream data to the engine, as [`Self::serve_ready`] does for sockets. Unread data applies backpressure
     /// through flow control.
-    #[inline(never)]
     pub(super) fn serve_stream(&mut self, connection: ConnectionKey) {
         let Some(client) = self.state.clients.get_mut(connection) else {
             // A datagram gateway's connection is readable only when its translator has ended it.

@@ -80,7 +80,6 @@ pub(crate) struct OfferSender {
 
 impl OfferSender {
     /// Passes on the engine's new entries, as far as the ring has room.
-    #[inline(never)]
     pub(crate) fn send(&mut self, engine: &mut Engine) {
         let mut has_sent = false;
         while !self.ring.is_full()

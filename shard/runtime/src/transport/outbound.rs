@@ -82,7 +82,6 @@ impl Transport {
     }
 
     /// Frames and encrypts output for the socket. If some [is left](Self::is_waiting), call it again when the socket has drained.
-    #[inline]
     pub(crate) fn write(
         &mut self,
         (driver, socket): (&mut Driver, SocketKey),
@@ -96,7 +95,6 @@ impl Transport {
         }
     }
 
-    #[inline]
     fn write_staged(
         &mut self,
         (driver, socket): (&mut Driver, SocketKey),
@@ -112,7 +110,6 @@ impl Transport {
     }
 
     /// Sends one part after the other until the socket blocks, which leaves at most one part in its output buffer.
-    #[inline(never)]
     fn write_waiting(
         &mut self,
         (driver, socket): (&mut Driver, SocketKey),

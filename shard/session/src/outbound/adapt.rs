@@ -22,7 +22,6 @@ impl Outbound {
     }
 
     /// Adapts the window to a PUBACK or PUBREC. Call it before that is applied.
-    #[inline]
     pub fn measure_ack(&mut self, id: PacketId, now: Instant) {
         if self.is_measuring() {
             self.adapt(id, now);
@@ -30,7 +29,6 @@ impl Outbound {
     }
 
     /// Whether [`Self::measure_ack`] has anything to do.
-    #[inline]
     #[must_use]
     pub fn is_measuring(&self) -> bool {
         self.window.is_distant() || self.flight.as_ref().is_some_and(|it| it.ack_rate.is_some())
@@ -95,7 +93,6 @@ impl Outbound {
         widens
     }
 
-    #[inline(never)]
     fn adapt(&mut self, id: PacketId, now: Instant) {
         let Some(flight) = &mut self.flight else {
             return;

@@ -322,8 +322,6 @@ impl Flight {
     }
 
     /// Drops leading empty slots, and keeps the ring's size proportional to its entries.
-    #[expect(clippy::inline_always, reason = "every acknowledgement passes here")]
-    #[inline(always)]
     fn compact(&mut self) {
         loop {
             match self.ring.front() {
@@ -347,7 +345,6 @@ impl Flight {
     }
 
     /// Removes the first slot and moves its entry, if any, to `stragglers`.
-    #[cold]
     fn move_front_to_stragglers(&mut self) {
         let entry = self.ring.front_mut().and_then(Option::take);
         if let (Some(id), Some(entry)) = (self.first, entry) {
@@ -358,7 +355,6 @@ impl Flight {
         self.drop_front();
     }
 
-    #[inline]
     fn drop_front(&mut self) {
         self.ring.pop_front();
         self.first = self.first.map(following);

@@ -85,7 +85,6 @@ impl Stage {
     }
 
     /// Bytes of the message, if it is kept.
-    #[inline]
     pub(super) fn kept_bytes(&self) -> usize {
         self.delivery().map_or(0, |it| it.message().cost_bytes())
     }

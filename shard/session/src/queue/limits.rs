@@ -121,7 +121,6 @@ impl Priorities {
 
     /// The priority of a topic.
     #[must_use]
-    #[inline]
     pub fn of(&self, topic: TopicRef<'_>) -> u8 {
         self.topics
             .binary_search_by(|(name, _)| name.as_ref().cmp(&topic))

@@ -25,7 +25,6 @@ impl Stack {
         }
     }
 
-    #[inline]
     fn push(&mut self, frame: Frame) {
         match self.first.get_mut(self.count) {
             Some(free) => {
@@ -36,7 +35,6 @@ impl Stack {
         }
     }
 
-    #[inline]
     fn pop(&mut self) -> Option<Frame> {
         self.more.pop().or_else(|| {
             self.count = self.count.checked_sub(1)?;
@@ -59,7 +57,6 @@ impl<V> Filters<V> {
     }
 
     /// Appends the filter that is the topic itself.
-    #[inline]
     fn exact(&self, key: TopicKey<'_>, matches: &mut Vec<FilterId>) {
         let topic = key.topic().as_str().as_bytes();
         self.table.each(self.hasher.exact_key(key.hash()), |value| {
@@ -72,7 +69,6 @@ impl<V> Filters<V> {
     }
 
     /// Appends the filters at `hash`; returns the node there.
-    #[inline]
     fn candidates(&self, hash: u32, matches: &mut Vec<FilterId>) -> Option<u32> {
         let mut node = None;
         self.table.each(hash, |value| match Target::unpack(value) {
@@ -104,7 +100,6 @@ impl<V> Filters<V> {
     }
 
     /// Probes each edge of `node` with at least `shortest` levels, starting at topic level `start`.
-    #[inline]
     fn step(
         &self,
         node: &Node,
@@ -134,7 +129,6 @@ impl<V> Filters<V> {
     }
 
     /// Keeps those of the candidates from `start` on whose text matches.
-    #[inline]
     fn verify(&self, key: TopicKey<'_>, matches: &mut Vec<FilterId>, start: usize) {
         let topic = key.topic().as_str().as_bytes();
         let mut kept = start;

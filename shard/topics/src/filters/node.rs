@@ -30,7 +30,6 @@ pub(super) struct Edge {
 
 impl Edge {
     /// The key of the topic's run after its first `start` levels, computed from the prefix hashes.
-    #[inline]
     pub(super) fn key(&self, hasher: &Hasher, prefixes: &[u64], start: usize) -> u32 {
         let before = prefixes[start].wrapping_mul(self.power);
         let hash = prefixes[start + self.levels as usize].wrapping_sub(before);

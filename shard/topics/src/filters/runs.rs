@@ -72,7 +72,6 @@ impl Hasher {
     }
 
     /// The hash of a whole filter without wildcards, from the hash of its text.
-    #[inline]
     pub(super) fn exact_key(&self, hash: u64) -> u32 {
         self.key(
             0,
@@ -85,20 +84,17 @@ impl Hasher {
     }
 
     /// The key of `run` below `node`.
-    #[inline]
     pub(super) fn key(&self, node: u32, run: &Run) -> u32 {
         self.salted(run.hash, self.salt(node, run.levels, run.kind))
     }
 
     /// The salt that distinguishes runs by node, length and terminator.
-    #[inline]
     pub(super) fn salt(&self, node: u32, levels: u32, kind: Kind) -> u64 {
         let slot = u64::from(node) << 34 | u64::from(levels) << 2 | kind as u64;
         slot.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ self.mix.rotate_left(32)
     }
 
     /// The key of the run with this hash.
-    #[inline]
     pub(super) fn salted(&self, hash: u64, salt: u64) -> u32 {
         let mixed = u128::from(hash ^ self.mix) * u128::from(salt);
         let folded = high_64(mixed) ^ low_64(mixed);
@@ -134,7 +130,6 @@ impl Hasher {
         })
     }
 
-    #[inline]
     fn append(&self, hash: u64, level: &[u8]) -> u64 {
         let shifted = hash.wrapping_mul(self.powers[1]);
         shifted.wrapping_add(self.seed.hash(level))
@@ -161,7 +156,6 @@ impl Prefixes {
     }
 
     /// Hashes the prefixes of `topic`. Must be called only once.
-    #[inline]
     pub(super) fn fill(&mut self, hasher: &Hasher, topic: &[u8]) {
         let (mut start, mut hash) = (0, 0);
         let mut levels = 0;
@@ -182,7 +176,6 @@ impl Prefixes {
         self.levels = levels;
     }
 
-    #[cold]
     fn fill_many(&mut self, hasher: &Hasher, topic: &[u8]) {
         let mut hash = 0;
         self.many.push(hash);
@@ -192,14 +185,12 @@ impl Prefixes {
         }
     }
 
-    #[inline]
     pub(super) fn as_slice(&self) -> &[u64] {
         self.few.get(..=self.levels).unwrap_or(&self.many)
     }
 }
 
 /// Calls `found` with the offset of every `/`, scanning eight bytes at a time.
-#[inline]
 fn for_each_slash(text: &[u8], mut found: impl FnMut(usize)) {
     const LOW: u64 = 0x7f7f_7f7f_7f7f_7f7f;
     let (words, rest) = text.as_chunks::<8>();

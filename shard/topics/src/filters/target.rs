@@ -9,7 +9,6 @@ pub(super) enum Target {
 
 impl Target {
     /// The target as a value of a table, not 0.
-    #[inline]
     pub(super) const fn pack(self) -> u32 {
         match self {
             Self::Filter(id) => (id << 1) + 1,
@@ -18,7 +17,6 @@ impl Target {
     }
 
     /// The inverse of [`Self::pack`].
-    #[inline]
     pub(super) const fn unpack(value: u32) -> Self {
         let value = value - 1;
         if value & 1 == 0 {

@@ -43,7 +43,6 @@ impl Text {
         })
     }
 
-    #[inline]
     pub(super) fn as_bytes(&self) -> &[u8] {
         match self {
             Self::Long(text) => text.as_bytes(),
@@ -63,7 +62,6 @@ impl Text {
 
 impl Text {
     /// Whether the filter matches `topic`.
-    #[inline]
     pub(super) fn matches(&self, topic: &[u8]) -> bool {
         match self {
             Self::Long(text) => matches(text.as_bytes(), topic),
@@ -73,13 +71,11 @@ impl Text {
 }
 
 impl Short {
-    #[inline]
     fn as_bytes(&self) -> &[u8] {
         &self.bytes[..usize::from(self.len)]
     }
 
     /// Compares the literal prefix and suffix as slices, and only the middle level by level.
-    #[inline]
     fn matches(&self, topic: &[u8]) -> bool {
         let filter = self.as_bytes();
         let (first, tail) = (usize::from(self.first), usize::from(self.tail));
@@ -109,7 +105,6 @@ impl Short {
 
 /// Whether the valid filter `filter` matches `topic`: [`wire_message::FilterRef::matches`] in one
 /// pass over bytes.
-#[inline]
 pub(super) fn matches(filter: &[u8], topic: &[u8]) -> bool {
     // [v5 4.7.2-1]: a leading wildcard does not match topics that start with `$`.
     if topic[0] == b'$' && matches!(filter[0], b'+' | b'#') {
@@ -119,7 +114,6 @@ pub(super) fn matches(filter: &[u8], topic: &[u8]) -> bool {
 }
 
 /// Whether the rest of a filter matches the rest of a topic.
-#[inline]
 fn matches_from(filter: &[u8], topic: &[u8]) -> bool {
     let mut at = 0;
     for (index, byte) in filter.iter().enumerate() {

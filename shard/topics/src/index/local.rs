@@ -138,7 +138,6 @@ impl Local {
     }
 
     /// Visits the non-shared subscribers in session order.
-    #[inline]
     pub(super) fn for_each(&self, each: impl FnMut(Subscriber)) {
         match self {
             Self::Many(many) => many.non_shared.iter().for_each(each),
@@ -147,7 +146,6 @@ impl Local {
     }
 
     /// The non-shared subscriber, if the filter has no other subscription.
-    #[inline]
     pub(super) fn only(&self) -> Option<Subscriber> {
         match self {
             Self::Many(_) | Self::None => None,

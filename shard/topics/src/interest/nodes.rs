@@ -104,7 +104,6 @@ impl Interest {
     }
 
     /// Takes the changes to announce to other nodes.
-    #[inline]
     pub fn take_changes(&mut self) -> Vec<InterestChange> {
         let remote = self.remote.as_mut();
         remote.map_or_else(Vec::new, |remote| core::mem::take(&mut remote.changes))

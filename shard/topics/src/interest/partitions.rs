@@ -73,7 +73,6 @@ impl Interest {
 
 impl RemoteNodes {
     /// Adds [`LEADERLESS_GROUP`] to the route of a topic or wildcard filter, given the nodes that want it and those that store it.
-    #[cold]
     pub(super) fn add_leaderless(
         &self,
         text: &str,

@@ -88,7 +88,6 @@ impl RemoteNodes {
     }
 
     /// Adds nodes and groups to a route. `marked` returns the nodes with a persistence mark.
-    #[inline]
     fn add_wanted(&self, wanted: &Wanted, marked: impl FnOnce() -> PeerSet, route: &mut Route) {
         for shard in self.shards_of(wanted.peers) {
             route.shards.insert(shard);

@@ -48,7 +48,6 @@ impl Interest {
 
     /// Queues the announcement of a filter's persistence mark if it has exactly one persistent subscription. Call it
     /// after adding such a subscription, and before removing one.
-    #[inline(never)]
     pub(super) fn announce_mark(&mut self, is_wanted: bool, filter: FilterRef<'_>) {
         let key = filter_key(filter, self.seed);
         if let FilterKey::Exact(_) = key {

@@ -30,7 +30,6 @@ pub(super) struct Seeker {
 
 impl Seeker {
     /// Where to continue after a non-matching `topic`. `ahead` skips some of the following topics, and returns the next.
-    #[inline]
     pub(super) fn after_miss<'a>(
         &mut self,
         filter: &str,

@@ -36,19 +36,16 @@ impl Cached {
         }
     }
 
-    #[inline]
     pub(super) fn topic(&self) -> TopicRef<'_> {
         self.topic.as_ref()
     }
 
     /// Whether the local matches are still valid.
-    #[inline]
     pub(super) fn is_local_valid(&self, index: &Index) -> bool {
         index.versions().sum(self.local_buckets.as_slice()) == self.local_sum
     }
 
     /// Whether the entry has a route whose versions are unchanged.
-    #[inline]
     pub(super) fn is_route_valid(&self, versions: &RouteVersions, everywhere_version: u32) -> bool {
         match &self.route {
             Some((_, Some(stamp))) => stamp.is_valid(versions, everywhere_version),
@@ -57,7 +54,6 @@ impl Cached {
     }
 
     /// Whether the entry has both a valid route and valid local matches.
-    #[inline]
     pub(super) fn is_valid(
         &self,
         versions: &RouteVersions,
@@ -74,8 +70,6 @@ impl Cached {
     }
 
     /// Like [`Self::is_valid`], but ignores the local matches if this shard has no non-shared subscriber.
-    #[expect(clippy::inline_always, reason = "every publish would pay for the call")]
-    #[inline(always)]
     pub(super) fn is_routable(&self, (versions, interest, index): Tables<'_>) -> bool {
         let needs_local = match &self.route {
             Some((_, None)) => true,
@@ -90,13 +84,11 @@ impl Cached {
     }
 
     /// The matches in the shard's own index.
-    #[inline]
     pub(super) fn local(&self) -> &[FilterId] {
         &self.local
     }
 
     /// The route, which must be present, and the local matches.
-    #[inline]
     pub(super) fn known(&self) -> (&Route, &[FilterId]) {
         let (route, _) = self
             .route
@@ -128,7 +120,6 @@ impl Cached {
     }
 
     /// Shares the route's groups with other entries.
-    #[inline]
     pub(super) fn intern_groups(&mut self, interner: &mut GroupInterner) {
         if let Some((route, _)) = &mut self.route
             && !route.groups.is_empty()

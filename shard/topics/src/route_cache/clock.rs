@@ -78,13 +78,11 @@ impl Clock {
     }
 
     /// Finds a topic's entry and marks it as used.
-    #[inline]
     pub(super) fn find(&mut self, key: TopicKey<'_>) -> Option<usize> {
         self.find_bytes(key.hash(), key.topic().as_str().as_bytes())
     }
 
     /// Like [`Self::find`], for the raw bytes of a topic.
-    #[inline]
     pub(super) fn find_bytes(&mut self, hash: u64, topic: &[u8]) -> Option<usize> {
         let entries = &self.entries;
         // Only half of the hash is stored, so compare the text.
@@ -102,12 +100,10 @@ impl Clock {
         Some(entries[index as usize].cached.topic())
     }
 
-    #[inline]
     pub(super) fn get(&self, index: usize) -> &Cached {
         &self.entries[index].cached
     }
 
-    #[inline]
     pub(super) fn is_tapped(&self, index: usize) -> bool {
         self.entries[index].is_tapped
     }

@@ -25,7 +25,6 @@ impl HashIndex {
     }
 
     /// The entry index with this hash that satisfies `is_match`.
-    #[inline]
     pub(super) fn find(&self, hash: u64, is_match: impl Fn(u32) -> bool) -> Option<u32> {
         self.slot(hash, is_match)
             .map(|slot| low_32(self.slots[slot]) - 1)
@@ -76,7 +75,6 @@ impl HashIndex {
         self.slots[hole] = 0;
     }
 
-    #[inline]
     fn slot(&self, hash: u64, is_match: impl Fn(u32) -> bool) -> Option<usize> {
         let mask = self.slots.len() - 1;
         let mut at = self.home(high_32(hash));
@@ -102,7 +100,6 @@ impl HashIndex {
     }
 
     /// The home slot for this upper half of a hash.
-    #[inline]
     fn home(&self, upper: u32) -> usize {
         upper as usize & (self.slots.len() - 1)
     }

@@ -12,7 +12,6 @@ use crate::{FilterId, Index, Interest, PendingRoute, PrefixCache, Route, RouteVe
 
 impl RouteCache {
     /// [`Self::current`] for a topic without a valid entry.
-    #[inline(never)]
     pub(super) fn refresh_current<'a>(
         &'a mut self,
         key: TopicKey<'a>,
@@ -61,7 +60,6 @@ impl RouteCache {
 
     /// The only shard that can have a subscriber to the topic, according to the bucket summaries.
     /// `None` also if its route was prefetched.
-    #[inline]
     fn only_shard(
         &self,
         key: TopicKey<'_>,
@@ -83,7 +81,6 @@ impl RouteCache {
     }
 
     /// The route and the local matches of the entry at `position`, or else of the uncached topic.
-    #[inline]
     pub(super) fn known(&self, position: Option<usize>) -> (&Route, &[FilterId]) {
         match position {
             Some(position) => self.entries.get(position).known(),
@@ -97,7 +94,6 @@ impl RouteCache {
     }
 
     /// Fills `uncached` for a topic that can only have local subscribers.
-    #[inline]
     fn route_uncached(&mut self, key: TopicKey<'_>, index: &Index, here: ShardId) {
         self.match_uncached(key, index);
         self.uncached.0 = route_from(&self.uncached.1, index, here);
@@ -106,7 +102,6 @@ impl RouteCache {
     /// Refreshes the topic's entry and returns its index. A topic that is not admitted goes into
     /// `uncached` instead, with its matches only if this is the sole shard. Fails if other shards
     /// must be queried. An entry's matches are left as they are if its new route does not need them.
-    #[inline(never)]
     pub(super) fn refresh(
         &mut self,
         key: TopicKey<'_>,
@@ -160,7 +155,6 @@ impl RouteCache {
     }
 
     /// Refreshes and returns only the local matches.
-    #[inline(never)]
     pub(super) fn refresh_local(
         &mut self,
         key: TopicKey<'_>,
@@ -177,7 +171,6 @@ impl RouteCache {
 
     /// Creates the entry unless it was `found`, refreshes stale local matches if given an `index`, and applies
     /// `change`. Returns the entry's index.
-    #[inline(never)]
     pub(super) fn update(
         &mut self,
         key: TopicKey<'_>,

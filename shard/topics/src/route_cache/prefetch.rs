@@ -34,7 +34,6 @@ impl Prefetch {
     }
 
     /// Adds a topic and returns its index.
-    #[inline]
     pub fn push(&mut self, key: TopicKey<'_>, pending: PendingRoute) -> usize {
         let (word, bit) = filter_bit(key);
         self.filter[word] |= bit;
@@ -62,7 +61,6 @@ impl Prefetch {
         (self.next..self.routes.len()).map(|index| (self.topics.key(index), &self.routes[index]))
     }
 
-    #[inline]
     fn position(&self, key: TopicKey<'_>) -> Option<usize> {
         let (word, bit) = filter_bit(key);
         if self.filter[word] & bit == 0 {

@@ -144,7 +144,6 @@ impl Driver {
         }
     }
 
-    #[inline(never)]
     pub(super) fn accept_completed(&mut self, index: u32, completion: &Completion) {
         let accepted = (completion.result >= 0).then(|| {
             // SAFETY: a successful ACCEPT returns a new descriptor that has no other owner.

@@ -145,7 +145,6 @@ impl Driver {
         Ok(descriptor)
     }
 
-    #[inline(never)]
     pub(super) fn close_completed(&mut self, index: u32, generation: u32) {
         if let Some(slot) = self.slots.current(index, generation) {
             slot.close_pending = false;

@@ -62,7 +62,6 @@ impl Driver {
         Ok(key)
     }
 
-    #[inline(never)]
     pub(super) fn connect_completed(&mut self, index: u32, generation: u32, result: i32) {
         let Some(slot) = self.slots.current(index, generation) else {
             return;

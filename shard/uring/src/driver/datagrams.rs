@@ -261,7 +261,6 @@ impl Driver {
         }
     }
 
-    #[inline(never)]
     pub(super) fn datagrams_received(&mut self, index: u32, completion: &Completion) {
         let socket = &mut self.datagrams.sockets[index as usize];
         if !completion.more {
@@ -287,7 +286,6 @@ impl Driver {
         }
     }
 
-    #[inline(never)]
     pub(super) fn datagrams_sent(&mut self, index: u32, result: i32) {
         self.in_flight -= 1;
         let outgoing = &mut self.datagrams.sends[index as usize];

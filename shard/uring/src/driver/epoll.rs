@@ -23,7 +23,6 @@ pub(super) const READ: EpollFlags = EpollFlags::EPOLLIN.union(EpollFlags::EPOLLR
 
 impl Driver {
     /// Acts on all readiness that was reported.
-    #[inline(never)]
     pub(super) fn reap_readiness(&mut self) {
         while let Some((token, flags)) = self.backend.poller().take() {
             let Token {

@@ -71,7 +71,6 @@ impl Driver {
     }
 
     /// Handles the ring's report that the set is readable; one system call.
-    #[inline(never)]
     pub(super) fn overflow_set_ready(&mut self) {
         self.overflow_set.is_armed = false;
         if let Some(poller) = &mut self.overflow_set.poller {

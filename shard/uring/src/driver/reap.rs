@@ -24,7 +24,6 @@ impl Driver {
 
     /// Moves events that needed no completion, such as the direct sends of [`Self::flush`], to
     /// `events`. Makes no system call. [`Self::reap`] would otherwise report them.
-    #[inline]
     pub fn take_events(&mut self, events: &mut Vec<Event>) {
         events.append(&mut self.events);
     }

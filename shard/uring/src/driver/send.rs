@@ -60,7 +60,6 @@ impl Driver {
 
     /// Lifts that limit for a blocked socket with much output, and otherwise restores it. The caller gives a slow link little
     /// output, apart from one large message.
-    #[cold]
     pub fn adapt_unsent_limit(&mut self, socket: SocketKey) {
         if let Some(slot) = self.slots.open(socket)
             && let (InFlight::Sending(output), Some(descriptor)) =
@@ -99,7 +98,6 @@ impl Driver {
 
     /// Like [`Self::flush`], but spreads the sends to very many sockets over several calls. Later output for a few sockets does
     /// not wait for them.
-    #[inline]
     pub fn flush_paced(&mut self) {
         if self.dirty.len() > UNPACED_SOCKETS_MAX || !self.postponed.is_empty() {
             self.pace();
@@ -108,7 +106,6 @@ impl Driver {
     }
 
     /// Postpones the bulk of a large flush, and serves the sockets that have waited longest.
-    #[cold]
     fn pace(&mut self) {
         for _ in 0..POSTPONED_PER_FLUSH_MAX {
             if let Some(index) = self.postponed.pop_front()
@@ -246,7 +243,6 @@ impl Driver {
         unsafe { self.backend.push(&entry.user_data(token.encode())) };
     }
 
-    #[inline(never)]
     pub(super) fn send_completed(&mut self, index: u32, generation: u32, result: i32) {
         let Some(slot) = self.slots.current(index, generation) else {
             return;

@@ -122,7 +122,6 @@ impl<'a> Writes<'a> {
     }
 
     /// As [`Self::of`], but none unless the first one is to `family`.
-    #[inline]
     pub(crate) fn if_first_is_to(family: Family, data: &'a [u8]) -> Self {
         if data.get(NEXT_BYTES + 1) == Some(&family.tag()) {
             Self::of(data)
@@ -144,7 +143,6 @@ impl<'a> Writes<'a> {
 impl<'a> Iterator for Writes<'a> {
     type Item = (Family, &'a [u8], Change<'a>);
 
-    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let (&[kind, tag], mut rest) = self.0.split_first_chunk()?;
         let (family, key) = (Family::from_tag(tag)?, field(&mut rest)?);

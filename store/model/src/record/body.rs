@@ -65,7 +65,6 @@ impl ArchiveWith<&[u8]> for Gap {
 }
 
 impl<S: Fallible + Writer + ?Sized> SerializeWith<&[u8], S> for Gap {
-    #[inline]
     fn serialize_with(bytes: &&[u8], serializer: &mut S) -> Result<(), S::Error> {
         if bytes.is_empty() {
             return Ok(());

@@ -6,7 +6,6 @@ use crate::topic_index::BUCKETS;
 use crate::{Family, IndexBucket, IndexUpdate, Number, StreamItem, StreamWrite};
 
 impl Writer {
-    #[inline(never)]
     pub(super) fn write_stream(
         &mut self,
         stream: Number,

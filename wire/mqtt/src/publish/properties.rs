@@ -48,7 +48,6 @@ impl<'a> PublishProperties<'a> {
     };
 
     /// Decodes a section; not inlined, so that messages without properties do not pay for it.
-    #[inline(never)]
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "the walk refuses the properties of other packets"

@@ -29,7 +29,6 @@ pub(super) struct Denials {
 
 impl Clients {
     /// Counts and remembers a refusal, and reports it for the log and the audit log.
-    #[cold]
     pub(crate) fn report_refusal(&mut self, refusal: &Refusal<'_>, out: &mut Outputs) {
         self.note_refusal(refusal);
         let (deny_reason, reason) = match (refusal.cause, refusal.reason) {
@@ -66,7 +65,6 @@ impl Clients {
     }
 
     /// Reports that a connection without a session is about to be closed.
-    #[cold]
     pub(crate) fn report_failed(
         &mut self,
         key: ConnectionKey,
@@ -111,7 +109,6 @@ impl Clients {
     }
 
     /// Reports that the policy denied an action of a connected client.
-    #[cold]
     pub(crate) fn deny(
         &mut self,
         key: SessionKey,
@@ -124,7 +121,6 @@ impl Clients {
     }
 
     /// Reports a denial. The principal is built only if the rate limit allows the report.
-    #[cold]
     pub(crate) fn report_denial(
         &mut self,
         principal: impl FnOnce(&Self) -> Option<OwnedPrincipal>,
@@ -168,7 +164,6 @@ impl Clients {
     }
 
     /// Reports a refused publish if its topic was the reason.
-    #[cold]
     pub(crate) fn deny_topic(
         &mut self,
         key: SessionKey,
@@ -190,7 +185,6 @@ impl Clients {
     }
 
     /// Reports a refused will if its topic was the reason.
-    #[cold]
     pub(crate) fn deny_will(
         &mut self,
         principal: impl FnOnce(&Self) -> Option<OwnedPrincipal>,

@@ -64,8 +64,6 @@ impl Clients {
         }
     }
 
-    #[cold]
-    #[inline(never)]
     fn add_drop_sample(&mut self, reason: SampledDrop, client: PublisherId, topic: &[u8]) {
         // A publisher ID is the hash of the client ID with its lowest bit set.
         let key = self.find_hashed(client.0);

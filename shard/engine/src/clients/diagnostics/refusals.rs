@@ -122,7 +122,6 @@ impl Clients {
     }
 
     /// Keeps the client ID of a connection that may be refused when its CONNECT is not at hand.
-    #[cold]
     pub(crate) fn name_connecting(&mut self, key: ConnectionKey, client: ClientId) {
         if let Some(connection) = self.connections.get_mut(key) {
             connection.pending_mut().named = Some(client);
@@ -137,7 +136,6 @@ impl Clients {
     }
 
     /// Counts a refusal and remembers it for `skein why`.
-    #[cold]
     pub(crate) fn note_refusal(&mut self, refusal: &Refusal<'_>) {
         self.counters.refusals[refusal.cause as usize] += 1;
         self.diagnostics.refusals.add(refusal, self.now);

@@ -128,7 +128,6 @@ pub(crate) fn topic_of<'a>(routes: &'a RouteCache, message: Unacked<'a>) -> &'a 
 
 impl Clients {
     /// Records how long a client took for the message that it acknowledges, if it was slow.
-    #[inline(never)]
     pub(crate) fn measure_ack(
         &mut self,
         key: ConnectionKey,

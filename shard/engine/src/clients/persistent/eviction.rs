@@ -61,7 +61,6 @@ impl Clients {
     }
 
     /// Begins a search for the longest queues, unless one is in progress. On a small shard it also ends here.
-    #[cold]
     pub(super) fn rank_queues(&mut self) {
         if self.eviction.cursor.is_none() {
             self.eviction.cursor = Some(0);
@@ -110,7 +109,6 @@ impl Clients {
     }
 
     /// Evicts from the longest queues until the debt is paid, as far as that needs no wait for the store.
-    #[cold]
     pub(super) fn pay_debt(&mut self) {
         if self.eviction.cursor.is_some() {
             return;

@@ -176,7 +176,6 @@ impl Clients {
     }
 
     /// A client has sent PUBACK or PUBREC.
-    #[inline]
     pub(crate) fn raise_acked(&mut self, key: ConnectionKey, ack: &wire_mqtt::Ack<'_>, qos: Qos) {
         if self.rules.wants(EventKind::Acked)
             && let Some((key, session)) = self.session_of(key)
@@ -205,7 +204,6 @@ impl Clients {
         }
     }
 
-    #[cold]
     fn raise_delivery(&mut self, key: SessionKey, message: &MessageRef<'_>, outcome: Outcome<'_>) {
         let set = &self.rules.state.set;
         let is_skipped = message.publisher == FROM_MESSAGE_EVENT

@@ -203,7 +203,6 @@ impl Clients {
         Ok(())
     }
 
-    #[cold]
     fn ask_subscribe_hooks(
         &mut self,
         key: SessionKey,
@@ -236,7 +235,6 @@ impl Clients {
         }
     }
 
-    #[cold]
     fn signal_hooks(&mut self, key: SessionKey, signal: Signal<'_>) {
         if let Some(session) = self.sessions.get(key) {
             let view = EventClient::of_session(session, &self.connections);
@@ -255,7 +253,6 @@ impl Clients {
     }
 
     /// Signals a CONNECT to the hooks, unless this is the retry of a parked one.
-    #[cold]
     pub(crate) fn signal_connect(&mut self, key: ConnectionKey, connect: &Connect<'_>, id: &str) {
         let Some(connection) = self.connections.get(key) else {
             return;

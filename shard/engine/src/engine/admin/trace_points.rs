@@ -34,7 +34,6 @@ impl TraceHandler<'_> {
     }
 
     /// Records the sender, before the bytes of its connection are handled.
-    #[cold]
     pub(crate) fn receiving(&mut self, key: ConnectionKey, bytes: &[u8]) {
         if let Some(tracer) = &mut *self.tracer {
             tracer.match_connect(&*self.clients, key, bytes);
@@ -43,7 +42,6 @@ impl TraceHandler<'_> {
     }
 
     /// Emits the ACL traces of a handled packet. A parked packet is traced when it is retried.
-    #[cold]
     pub(crate) fn send_acl_traces(
         &mut self,
         packet: &[u8],
@@ -57,7 +55,6 @@ impl TraceHandler<'_> {
     }
 
     /// Traces the packets that were just consumed from a connection.
-    #[cold]
     pub(crate) fn received(
         &mut self,
         key: ConnectionKey,
@@ -72,7 +69,6 @@ impl TraceHandler<'_> {
     }
 
     /// Traces the packets in `out`, at the end of each engine call.
-    #[cold]
     pub(crate) fn sent(&mut self, now: Instant, out: &mut Outputs) {
         if let Some((tracer, context)) = self.tracing(now) {
             tracer.sent(context, out);

@@ -392,7 +392,6 @@ impl Engine {
         state.map_or(&[], |it| it.channels.unflushed())
     }
 
-    #[inline(never)]
     pub(super) fn end_replicated_turn(&mut self, now: Instant, out: &mut Outputs) {
         self.settle(now, out);
         if self.stopping.has_begun() {
@@ -416,7 +415,6 @@ impl Engine {
         }
     }
 
-    #[inline(never)]
     fn advance_replication(&mut self, now: Instant, out: &mut Outputs) {
         if self.cluster.replication().unloading.is_some() {
             self.continue_unloading(now, out);

@@ -109,7 +109,6 @@ impl Engine {
     }
 
     /// Handles a ring message that is for the cluster.
-    #[inline(never)]
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "the engine handles the others"

@@ -10,7 +10,6 @@ use super::members::OWN;
 use crate::settings::ShardInfo;
 
 impl Cluster {
-    #[inline(never)]
     pub(super) fn pick_across_nodes(
         &self,
         group: &GroupRoute,

@@ -93,7 +93,6 @@ impl Engine {
     }
 
     /// Disconnects a client that has broken a rule of MQTT, and names the mistake to it and in `skein why`.
-    #[cold]
     pub(crate) fn disconnect_violator(
         &mut self,
         key: ConnectionKey,

@@ -14,7 +14,6 @@ impl AuthHandler<'_> {
     }
 
     /// Keeps the result of the authentication, and reports it.
-    #[cold]
     pub(crate) fn hold(
         &mut self,
         key: ConnectionKey,

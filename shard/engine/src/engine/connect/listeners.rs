@@ -21,7 +21,6 @@ use crate::settings::{ListenerId, ListenerSettings};
 impl Engine {
     /// Records the busy and idle time of a turn. Call it after every turn. Returns whether
     /// [`Self::is_overloaded`] has changed.
-    #[inline]
     pub fn record_turn(&mut self, busy: Duration, idle: Duration) -> bool {
         self.clients.record_turn(busy, idle)
     }
@@ -31,7 +30,6 @@ impl Engine {
     /// It then refuses clients whose home shard it is, and the driver should defer costly work
     /// before [`Self::accepted`]. Connected clients are unaffected.
     #[must_use]
-    #[inline]
     pub const fn is_overloaded(&self) -> bool {
         self.clients.is_overloaded()
     }
@@ -184,7 +182,6 @@ impl Engine {
     /// Handles a change of the peer address, and rechecks the session: bans and ACL rules may
     /// depend on it.
     // Not inlined, because it is large and rarely called.
-    #[inline(never)]
     pub(crate) fn handle_address_change(
         &mut self,
         key: ConnectionKey,

@@ -17,11 +17,6 @@ use crate::persistence::Watermarks;
 
 impl Clients {
     /// Appends a run's PUBACKs, or its PUBREC, to the batched acknowledgements.
-    #[expect(
-        clippy::inline_always,
-        reason = "the call would cost more than the test"
-    )]
-    #[inline(always)]
     pub(super) fn acknowledge_run(&mut self, run: &Admitted<'_>, first: &RawPublish<'_>) {
         let Some((_, id)) = first.packet_id else {
             return;
@@ -42,7 +37,6 @@ impl Clients {
     }
 
     /// Acknowledges a run with `reason`, after all earlier packets and once `waits` is durable.
-    #[inline(never)]
     pub(super) fn acknowledge_run_after(
         &mut self,
         run: Admitted<'_>,
@@ -139,11 +133,6 @@ impl Clients {
 }
 
 /// Appends an acknowledgement without reason code, which is the same in all protocol versions.
-#[expect(
-    clippy::inline_always,
-    reason = "the call would cost more than the four bytes"
-)]
-#[inline(always)]
 fn encode_success(kind: AckKind, id: PacketId, output: &mut Vec<u8>) {
     let first = match kind {
         AckKind::Puback => 0x40,
@@ -155,7 +144,6 @@ fn encode_success(kind: AckKind, id: PacketId, output: &mut Vec<u8>) {
     output.extend_from_slice(&[first, 2, high, low]);
 }
 
-#[inline(never)]
 fn encode_pubacks(run: &[u8], version: Version, output: &mut Vec<u8>) {
     for (_, id) in packets(run, version).filter_map(|(it, _)| it.packet_id) {
         encode_success(AckKind::Puback, id, output);

@@ -56,7 +56,6 @@ pub(super) struct Admitted<'a> {
 
 impl Admitted<'_> {
     /// Counts the run as received, authorized and looked up.
-    #[inline]
     pub(super) fn count_in(&self, counters: &mut Counters, qos: Qos) {
         let count = u64::from(self.count);
         counters.count_allowed(self.acl_reason, self.count);
@@ -69,11 +68,6 @@ impl Admitted<'_> {
 
 impl Clients {
     /// Parses the PUBLISH at the start of `input`, if it has this RETAIN flag and suits the fast path. Changes nothing.
-    #[expect(
-        clippy::inline_always,
-        reason = "the references must stay in registers"
-    )]
-    #[inline(always)]
     pub(super) fn check_fast<'p>(
         &mut self,
         key: ConnectionKey,
@@ -155,8 +149,6 @@ impl<'a> FastCheck<'a> {
 
     /// Admits the run that begins with `first`, as far as the ACL and flow control allow. Changes nothing, except that it
     /// registers the packet ID of a QoS 2 publish.
-    #[expect(clippy::inline_always, reason = "as above")]
-    #[inline(always)]
     pub(super) fn admit<'p>(
         &mut self,
         input: &'p [u8],
@@ -209,8 +201,6 @@ impl<'a> FastCheck<'a> {
     }
 
     /// How many QoS 1 or 2 publishes on `topic` can be accepted now, or `None` for none.
-    #[expect(clippy::inline_always, reason = "as above")]
-    #[inline(always)]
     fn receive_quota(&mut self, topic: TopicRef<'_>, qos: Qos, id: PacketId) -> Option<usize> {
         let (connection, session, mqtt) = (&*self.connection, &mut *self.session, self.mqtt);
         let acks = connection.acks.as_ref();
@@ -240,7 +230,6 @@ impl<'a> FastCheck<'a> {
     }
 
     /// Counts the whole run as traffic of the connection.
-    #[inline]
     pub(super) fn count_received(self, run: &Admitted<'_>) {
         self.connection.count_run(run);
     }
@@ -259,13 +248,11 @@ fn is_forwardable(publish: RawPublish<'_>) -> bool {
 
 impl Connection {
     /// Whether it has neither a parked packet nor a rate limit.
-    #[inline]
     pub(crate) const fn is_free(&self) -> bool {
         self.pending.is_none() && self.throttle.is_none()
     }
 
     /// Counts a run as traffic, and as activity for keep-alive.
-    #[inline]
     pub(super) fn count_run(&mut self, run: &Admitted<'_>) {
         self.keep_alive.packet_received(run.origin.now);
         self.received.add(index(run.packets.len()), run.count, 0);
@@ -275,7 +262,6 @@ impl Connection {
 impl Session {
     /// The reason why a publish is allowed. `None` if it is denied or needs the external
     /// authorizer, which the general path handles.
-    #[inline(never)]
     fn may_publish(
         &self,
         (topic, qos, retain): (TopicRef<'_>, Qos, bool),
@@ -300,7 +286,6 @@ impl Session {
     }
 
     /// The rest of [`Self::may_publish`], apart from it so that a cached decision does not pay for reading the identity.
-    #[inline(never)]
     fn evaluate(
         &self,
         action: &AclAction<'_>,

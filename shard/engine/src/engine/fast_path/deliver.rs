@@ -39,11 +39,6 @@ pub(super) struct FanOut<'m, 'a> {
 
 impl Clients {
     /// Delivers to all receivers. Adds sessions that must be disconnected for a full queue to `refused`.
-    #[expect(
-        clippy::inline_always,
-        reason = "the call would take a thirtieth of the instructions of a publish"
-    )]
-    #[inline(always)]
     pub(super) fn deliver_run(
         &mut self,
         run: &mut FanOut<'_, '_>,
@@ -78,7 +73,6 @@ impl Clients {
     }
 
     /// Delivers several publishes. Subscribers that cannot take them all verbatim get them one at a time.
-    #[inline(never)]
     fn deliver_block(
         &mut self,
         run: &mut FanOut<'_, '_>,
@@ -111,7 +105,6 @@ impl Clients {
     }
 
     /// Delivers a run whose receivers include stored sessions. Returns the position of the writes.
-    #[inline(never)]
     pub(super) fn store_run(
         &mut self,
         run: &FanOut<'_, '_>,
@@ -135,7 +128,6 @@ impl Clients {
     }
 
     /// Delivers one publish.
-    #[inline(never)]
     fn deliver_to_each(
         &mut self,
         run: &mut FanOut<'_, '_>,
@@ -152,7 +144,6 @@ impl Clients {
     }
 
     /// Delivers one publish to a subscriber that needs it re-encoded or queued.
-    #[inline(never)]
     fn deliver_encoded(
         &mut self,
         run: &mut FanOut<'_, '_>,
@@ -166,8 +157,6 @@ impl Clients {
     }
 
     /// Sends the packets as received, except for packet ID and RETAIN flag. Returns false if the subscriber cannot take them so.
-    #[expect(clippy::inline_always, reason = "as above")]
-    #[inline(always)]
     fn deliver_verbatim<const SEVERAL: bool>(
         &mut self,
         run: &mut FanOut<'_, '_>,
@@ -252,8 +241,6 @@ impl<'m, 'a> FanOut<'m, 'a> {
 
     /// The packets' range in the output buffer, and whether this call copied them there. The first receiver may write its packet
     /// IDs into the copy; for the others, the driver replaces them.
-    #[expect(clippy::inline_always, reason = "runs for every delivery")]
-    #[inline(always)]
     fn copy(&mut self, out: &mut Outputs) -> (Range<u32>, bool) {
         if let Some(range) = &self.copy {
             return (range.clone(), false);
@@ -277,8 +264,6 @@ impl<'m, 'a> FanOut<'m, 'a> {
     }
 
     /// Sends one publish with its packet ID, or any number at QoS 0.
-    #[expect(clippy::inline_always, reason = "runs for every delivery")]
-    #[inline(always)]
     fn send(&mut self, connection: ConnectionKey, id: Option<PacketId>, out: &mut Outputs) {
         let mut patch = id.and_then(|id| Some((self.first.packet_id?.0, id)));
         let (range, is_first) = self.copy(out);
@@ -289,7 +274,6 @@ impl<'m, 'a> FanOut<'m, 'a> {
     }
 
     /// Puts each publish in flight and sends it with its packet ID.
-    #[inline(never)]
     fn send_numbered(
         &mut self,
         connection: ConnectionKey,
@@ -349,8 +333,6 @@ impl<'m, 'a> FanOut<'m, 'a> {
     }
 }
 
-#[expect(clippy::inline_always, reason = "runs for every delivery")]
-#[inline(always)]
 fn write_id(out: &mut Outputs, offset: u32, id: PacketId) {
     out.bytes[offset as usize..][..2].copy_from_slice(&id.value().to_be_bytes());
 }

@@ -27,13 +27,11 @@ impl RunLimits {
 }
 
 /// The publishes at the start of `input`, each with its bytes.
-#[inline]
 pub(super) fn packets(
     mut input: &[u8],
     version: Version,
 ) -> impl Iterator<Item = (RawPublish<'_>, &[u8])> {
     core::iter::from_fn(
-        #[inline(always)]
         move || {
             let (publish, size) = RawPublish::parse(input, version)?;
             let packet;
@@ -45,11 +43,6 @@ pub(super) fn packets(
 
 /// A cheap test for whether `next` can continue the run of `first`: the topic's last byte is in its place. Packets of 16 KiB and
 /// more fail it, and would not fit a batch.
-#[expect(
-    clippy::inline_always,
-    reason = "the call would cost more than the test"
-)]
-#[inline(always)]
 pub(super) fn may_continue(first: &RawPublish<'_>, next: &[u8]) -> bool {
     let Some(places) = next.get(first.topic.len() + 3..) else {
         return false;
@@ -59,7 +52,6 @@ pub(super) fn may_continue(first: &RawPublish<'_>, next: &[u8]) -> bool {
 }
 
 /// The byte range of the last packet of the run at the start of `input`, and the number of its packets.
-#[inline(never)]
 pub(crate) fn measure_run(
     input: &[u8],
     version: Version,

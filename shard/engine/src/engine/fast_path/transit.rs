@@ -173,7 +173,6 @@ impl Engine {
 }
 
 /// The run that begins with `packet` at offset `at` of a batch, and the number of its publishes.
-#[inline]
 fn run_at<'a>(
     batch: &PublishBatchRef<'a>,
     at: usize,

@@ -56,7 +56,6 @@ impl Engine {
     }
 
     /// Appends a group's message to the queue that has replaced it. Returns false unless this shard leads such a queue.
-    #[inline(never)]
     pub(super) fn append_adopted(&mut self, message: &MessageRef<'_>, group: u64) -> bool {
         let name = self.clients.catalog.queue_of(group);
         let Some(index) = name.and_then(|it| self.streams.find(it)) else {

@@ -76,7 +76,6 @@ impl Engine {
     }
 
     /// Runs the publish hooks, or returns their saved verdict when a parked packet is retried.
-    #[inline(never)]
     fn run_hooks(
         &mut self,
         ids @ (key, _): (ConnectionKey, SessionKey),
@@ -142,7 +141,6 @@ impl Engine {
 
     /// Answers a PUBLISH that a hook has dropped, or that could not be checked. A 3.x client would take an acknowledgement of the
     /// latter for success, so it is disconnected instead.
-    #[cold]
     pub(super) fn end_hooked(
         &mut self,
         key: ConnectionKey,

@@ -69,7 +69,6 @@ impl Broadcasts {
     }
 }
 
-#[inline(never)]
 fn is_large(matches: &[FilterId], index: &Index) -> bool {
     let counts = matches
         .iter()
@@ -168,7 +167,6 @@ impl BroadcastHandler<'_> {
     }
 
     /// Delivers the oldest `count` broadcasts to these sessions.
-    #[cold]
     fn deliver_to(&mut self, sessions: &[SessionKey], count: usize, out: &mut Outputs) {
         let clients = &mut *self.clients;
         for broadcast in self.broadcasts.queue.iter_mut().take(count) {

@@ -142,7 +142,6 @@ impl Engine {
     }
 
     /// Publishes a receipt for a session's copy of `message`, if that is a command.
-    #[cold]
     pub(crate) fn publish_receipt(&mut self, key: SessionKey, message: &Message, receipt: Receipt) {
         if let Some(serial) = Receipt::command_of(message)
             && let Some(session) = self.clients.sessions.get(key)
@@ -227,8 +226,6 @@ impl Engine {
     }
 
     /// The driver has sent bytes: a slow client may have caught up.
-    #[expect(clippy::inline_always, reason = "runs for every send")]
-    #[inline(always)]
     pub(crate) fn handle_sent(
         &mut self,
         key: ConnectionKey,
@@ -251,7 +248,6 @@ impl Engine {
         }
     }
 
-    #[inline(never)]
     fn resume_sending(&mut self, key: ConnectionKey, bytes: u32, now: Instant, out: &mut Outputs) {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;

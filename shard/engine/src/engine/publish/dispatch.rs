@@ -73,7 +73,6 @@ impl Engine {
     }
 
     /// Completes a QoS 2 PUBLISH that its subscribers got before a crash.
-    #[cold]
     pub(super) fn finish_repeated(
         &mut self,
         ids @ (key, session): (ConnectionKey, SessionKey),

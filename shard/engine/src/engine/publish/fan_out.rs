@@ -126,7 +126,6 @@ impl Engine {
 
     /// Like [`Self::deliver_plain`], for a [broadcast](super::broadcast) or while one is unfinished. Only the
     /// subscriptions that `is_for` accepts get the message.
-    #[cold]
     pub(crate) fn deliver_paced(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -153,11 +152,6 @@ impl Engine {
     ///
     /// If this shard was picked for its online members and has none left, the message is
     /// redispatched, through the outbox if the sender takes it for `stored`. Returns the XOR of the hashes of the groups served.
-    #[expect(
-        clippy::inline_always,
-        reason = "every message on the general path passes here"
-    )]
-    #[inline(always)]
     pub(crate) fn deliver_to_groups(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -187,11 +181,6 @@ impl Engine {
     }
 
     /// Picks one of this shard's members, unless those that it was picked for have left.
-    #[expect(
-        clippy::inline_always,
-        reason = "it is part of the loop over the picks"
-    )]
-    #[inline(always)]
     pub(crate) fn pick_member(
         &mut self,
         message: &MessageRef<'_>,
@@ -231,11 +220,6 @@ impl Engine {
     }
 
     /// Delivers to a member of a shared subscription, and returns whether its session exists.
-    #[expect(
-        clippy::inline_always,
-        reason = "it is part of the loop over the picks"
-    )]
-    #[inline(always)]
     pub(crate) fn deliver_to_member(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -376,7 +360,6 @@ impl Clients {
 
     /// A subscriber's delivery options, without identifiers. `None` if No Local applies or the
     /// session has the message already.
-    #[inline]
     fn options_for(
         &mut self,
         streams: &mut Streams,

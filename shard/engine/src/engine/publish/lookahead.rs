@@ -35,7 +35,6 @@ fn packets(
 
 impl Engine {
     /// If the front packet waits for its route, also requests the routes that the `following` packets will need.
-    #[inline(never)]
     pub(crate) fn prefetch_routes(
         &mut self,
         key: ConnectionKey,
@@ -107,7 +106,6 @@ impl Engine {
 
     /// Retains the messages of consecutive PUBLISH packets at the start of `input`, before the first of them is routed. Does
     /// nothing unless there are several. True if the connection is parked for the owners' replies.
-    #[inline(never)]
     pub(crate) fn retain_ahead(
         &mut self,
         key: ConnectionKey,

@@ -59,7 +59,6 @@ impl Engine {
     ///
     /// In a cluster, a shard that leads no partition has no outbox. Then the member had a clean session, or else the node's fencing
     /// token has changed and the sender picks again.
-    #[cold]
     pub(super) fn redispatch_pick(
         &mut self,
         message: &Arc<Message>,

@@ -98,7 +98,6 @@ impl Engine {
     }
 
     /// Parks the PUBLISH of a connection that is older than a long pause of this shard, unless it is retained already.
-    #[inline(never)]
     pub(super) fn park_after_pause(
         &mut self,
         key: ConnectionKey,
@@ -113,7 +112,6 @@ impl Engine {
     }
 
     /// Parks a PUBLISH, and forgets the outcomes for it and the following ones, so that they are retained in order.
-    #[cold]
     fn retain_later(&mut self, key: ConnectionKey, until: Instant) -> Step {
         if let Some(connection) = self.clients.connections.get_mut(key) {
             connection.pending_mut().retained.clear();

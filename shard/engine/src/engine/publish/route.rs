@@ -311,11 +311,6 @@ impl Engine {
     }
 
     /// Picks a shard for each shared subscription that has not got the message before, into `self.picks`.
-    #[expect(
-        clippy::inline_always,
-        reason = "every message on the general path passes here"
-    )]
-    #[inline(always)]
     pub(crate) fn pick_shards(
         &mut self,
         envelope: &Envelope<'_>,

@@ -48,7 +48,6 @@ impl Clients {
     }
 
     /// Handles a republication that is stored for later, or refused.
-    #[cold]
     fn complete_action(
         &mut self,
         action: Option<Box<PendingAction>>,

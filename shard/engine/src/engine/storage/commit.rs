@@ -29,7 +29,6 @@ impl Engine {
     }
 
     /// Whether writes wait for the shard to become idle. If so, the driver calls [`Self::handle_idle`] instead of sleeping.
-    #[inline]
     #[must_use]
     pub fn waits_for_idle(&self) -> bool {
         self.clients.store.journal().waits_for_idle()
@@ -50,7 +49,6 @@ impl Engine {
     }
 
     /// Whether [`Self::next_offer`] may have an entry.
-    #[inline]
     pub fn has_offers(&mut self) -> bool {
         !self.clients.store.offers_mut().is_empty()
     }
@@ -81,7 +79,6 @@ impl Engine {
         self.clients.store.report_durable(out);
     }
 
-    #[inline(never)]
     fn submit_batches(&mut self, out: &mut Outputs) {
         let (now, clients) = (self.clients.now, &mut self.clients);
         // A read sees only submitted writes.
@@ -324,7 +321,6 @@ impl Engine {
 
     /// Parks any packet of a stored session while the journal is overfull, and disconnects the
     /// client on timeout.
-    #[inline]
     pub(crate) fn waits_for_store(
         &mut self,
         key: ConnectionKey,

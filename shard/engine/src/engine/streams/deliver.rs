@@ -87,7 +87,6 @@ impl Engine {
 
 impl Clients {
     /// Appends a message to the stream that subscribes under `index`, unless it is a duplicate.
-    #[cold]
     pub(in crate::engine) fn append_to_stream(
         &mut self,
         streams: &mut Streams,

@@ -136,7 +136,6 @@ impl Engine {
 
 impl Clients {
     /// Replies to the control plane once the subscriptions are durable.
-    #[cold]
     pub(super) fn answer_operator(
         &mut self,
         id: ControlRequestId,

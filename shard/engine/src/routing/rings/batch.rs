@@ -83,7 +83,6 @@ impl Rings {
     }
 
     /// Adds to `waits` the open batches of those `targets` for which `expect` holds, given the batch's entry number.
-    #[inline(never)]
     pub(crate) fn await_collected(
         &mut self,
         targets: &ShardSet,
@@ -106,7 +105,6 @@ impl Rings {
         }
     }
 
-    #[inline(never)]
     fn send_all(&mut self, out: &mut Outputs) {
         let Some(sender) = self.batch.sender.take() else {
             return;

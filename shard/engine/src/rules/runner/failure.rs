@@ -82,7 +82,6 @@ impl RuleRunner {
 }
 
 impl Run<'_> {
-    #[cold]
     pub(super) fn statement_failed(&self, error: String) -> RuleFailure {
         self.count(RuleCount::Exception);
         let progress = self.state.replayed.as_deref().cloned().unwrap_or_default();
@@ -93,7 +92,6 @@ impl Run<'_> {
     }
 
     /// Counts the failure of an action, and adds it to those of the run.
-    #[cold]
     pub(super) fn action_failed(
         &self,
         failure: Failure,
@@ -125,7 +123,6 @@ impl Run<'_> {
         failed.error = Some(error);
     }
 
-    #[cold]
     pub(super) fn handle_failure(&mut self, failure: RuleFailure, evaluation: &mut Evaluation<'_>) {
         let is_needed = failure.dead_letter.is_some() || !failure.pending.is_empty();
         let event: Option<Arc<[u8]>> = if is_needed && !self.state.are_inputs_stored {

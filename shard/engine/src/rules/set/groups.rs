@@ -70,7 +70,6 @@ impl RuleGroups {
     }
 
     /// Those of `rules` that must run. The others have no result, which is counted in `slot`.
-    #[inline(never)]
     pub(crate) fn narrow<'a>(
         &self,
         entries: &[RuleEntry],

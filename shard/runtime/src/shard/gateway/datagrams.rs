@@ -13,7 +13,6 @@ use crate::shard::Shard;
 
 impl Shard {
     /// Receives from the sockets of all datagram gateways.
-    #[inline(never)]
     pub(in crate::shard) fn receive_gateway_datagrams(&mut self) {
         self.state.gateways.hellos = 0;
         let mut buffer = self.state.spare.pop().unwrap_or_default();
@@ -44,7 +43,6 @@ impl Shard {
     }
 
     /// Sends the datagrams for which the driver had no room.
-    #[inline]
     pub(in crate::shard) fn send_gateway_datagrams(&mut self) {
         if !self.state.gateways.send_queue.datagrams.is_empty() {
             self.sink().flush();

@@ -14,7 +14,6 @@ use crate::shard::Shard;
 
 impl Shard {
     /// Hands a connection and its peer over to the home shard.
-    #[inline(never)]
     pub(in crate::shard) fn hand_over_peer(
         &mut self,
         connection: ConnectionKey,
@@ -32,7 +31,6 @@ impl Shard {
         self.send_to_shard(to, PeerMessage::Handover(handover, peer, unread));
     }
 
-    #[inline(never)]
     pub(in crate::shard) fn handle_peer_message(&mut self, from: ShardId, message: PeerMessage) {
         match message {
             PeerMessage::Handover(handover, peer, unread) => {

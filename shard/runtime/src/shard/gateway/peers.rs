@@ -15,7 +15,6 @@ use crate::shard::Shard;
 
 impl Shard {
     /// Translates a connection's staged output. Must not be called while engine outputs are being performed.
-    #[inline(never)]
     pub(in crate::shard) fn flush_peer(&mut self, connection: ConnectionKey) {
         if let Some(key) = self
             .state

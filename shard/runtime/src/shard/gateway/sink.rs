@@ -56,7 +56,6 @@ impl Sink<'_> {
     }
 
     /// Sends queued datagrams until the driver is full.
-    #[inline(never)]
     pub(super) fn flush(&mut self) {
         while let Some((to, datagram)) = self.send_queue.datagrams.pop_front() {
             if !self.try_transmit(to, &datagram) {

@@ -12,7 +12,6 @@ use crate::shard::feed::Source;
 
 impl Shard {
     /// Passes the output of the outer layers to the translator.
-    #[inline(never)]
     pub(in crate::shard) fn translate_received(
         &mut self,
         connection: ConnectionKey,
@@ -63,7 +62,6 @@ impl Shard {
     }
 
     /// Translates and sends staged output. Must not be called while engine outputs are being performed.
-    #[inline(never)]
     pub(in crate::shard) fn flush_translated(&mut self, connection: ConnectionKey) {
         self.deliver_to_stream(connection);
         self.seal(connection);
@@ -81,7 +79,6 @@ impl Shard {
     }
 
     /// Sends the translator's final output for a closing connection, and cancels its timer.
-    #[inline(never)]
     pub(in crate::shard) fn end_translated(&mut self, connection: ConnectionKey) {
         self.deliver_to_stream(connection);
         self.call_stream(connection, |translator, context| {

@@ -50,7 +50,6 @@ impl Driver {
 
     /// Sends queued datagrams until the socket buffers are full. Returns whether any send
     /// completed.
-    #[inline(never)]
     pub(in crate::driver) fn send_queued_datagrams(&mut self) -> bool {
         // With epoll, only queued sends occupy a buffer.
         let before = self.datagrams.free.len();

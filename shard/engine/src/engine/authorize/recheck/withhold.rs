@@ -70,7 +70,6 @@ impl Engine {
     }
 
     /// Makes a disconnecting client's denied members ordinary offline ones. Its next connection is authorized anew.
-    #[cold]
     pub(crate) fn rejoin_groups(&mut self, key: SessionKey, out: &mut Outputs) {
         for id in self.clients.sessions.groups_of(key) {
             if self.clients.filtered.is_denied(key, id) {

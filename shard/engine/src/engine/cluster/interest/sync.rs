@@ -18,7 +18,6 @@ pub(crate) struct InterestSync<'a> {
 
 impl InterestSync<'_> {
     /// Announces the filters added and removed since the last call to the other nodes.
-    #[inline]
     pub(crate) fn announce_interest(&mut self, out: &mut Outputs) {
         let changes = self.router.interest_mut().take_changes();
         if !changes.is_empty() {

@@ -160,8 +160,6 @@ impl Engine {
     }
 
     /// Tells the cluster of a session. Without replication, nothing happens.
-    #[expect(clippy::inline_always, reason = "each caller needs only one arm")]
-    #[inline(always)]
     pub(crate) fn session_event(&mut self, session: SessionKey, event: SessionEvent<'_>) {
         if !self.cluster.is_replicated() {
             return;

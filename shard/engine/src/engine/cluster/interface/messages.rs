@@ -99,7 +99,6 @@ impl Engine {
 
     /// Commits a replicated session's QoS 2 message to its outbox in place of routing it, and returns what PUBREC waits for.
     /// `None` for any other message.
-    #[inline]
     pub(crate) fn commit_to_outbox(
         &mut self,
         session: SessionKey,

@@ -48,8 +48,6 @@ pub(crate) enum ShardEvent<'a> {
 
 impl Engine {
     /// Tells the cluster of an event.
-    #[expect(clippy::inline_always, reason = "each caller needs only one arm")]
-    #[inline(always)]
     pub(crate) fn shard_event(&mut self, event: ShardEvent<'_>, now: Instant, out: &mut Outputs) {
         match event {
             ShardEvent::TimersDue => {

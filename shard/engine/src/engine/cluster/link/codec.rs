@@ -109,7 +109,6 @@ impl RingMessage {
     }
 
     /// The number of the entry's QoS 1 and 2 messages.
-    #[cold]
     pub(crate) fn acknowledged_messages(&self) -> u64 {
         if let Self::Packets(packets) = self {
             packets

@@ -120,7 +120,6 @@ impl InboundLinks {
     }
 
     /// Signals to the other shards that all frames from a node are settled here, if they are.
-    #[inline]
     pub(super) fn mark_peer_drained(&self, peer: Peer, now: Instant) {
         let [first, last] = [0, u8::MAX].map(|shard| InboundLinkKey {
             peer,

@@ -226,7 +226,6 @@ impl Engine {
     }
 
     /// Sends action buffer entries to their partitions, and returns the watermarks of their commits.
-    #[inline(never)]
     pub(in crate::engine::cluster) fn send_entries(
         &mut self,
         appends: Vec<Append>,

@@ -22,7 +22,6 @@ impl Engine {
     }
 
     /// Like [`Self::deliver_plain`], but unreplicated sessions get the message when the catch-up releases it.
-    #[cold]
     pub(crate) fn deliver_in_catch_up(
         &mut self,
         envelope: &mut Envelope<'_>,

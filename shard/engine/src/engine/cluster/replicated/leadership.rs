@@ -138,7 +138,6 @@ impl Engine {
     }
 
     /// Passes an event of the local store to the replicas.
-    #[inline(never)]
     pub(in crate::engine::cluster) fn handle_replica_store(
         &mut self,
         event: Event,
@@ -252,7 +251,6 @@ impl Engine {
         }
     }
 
-    #[cold]
     fn announce_placeholders(
         &mut self,
         partition: PartitionId,

@@ -540,7 +540,6 @@ impl Producer {
     }
 
     /// Whether a message needs the next view.
-    #[cold]
     fn must_hold(&self, one: &Unconfirmed) -> bool {
         one.waits
             .shards()

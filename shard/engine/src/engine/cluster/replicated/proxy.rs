@@ -80,7 +80,6 @@ impl Proxy {
 
 impl Cluster {
     /// Passes an event to the leader. Returns false if the connection is not proxied.
-    #[cold]
     pub(in crate::engine::cluster) fn report_transport(
         &mut self,
         key: ConnectionKey,

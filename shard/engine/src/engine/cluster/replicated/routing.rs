@@ -69,7 +69,6 @@ impl Replicated {
     }
 
     /// Whether a new message can be sent while some partitions take none. `is_held` if a suspended one must get it.
-    #[cold]
     fn can_send(
         &self,
         envelope: &Envelope<'_>,
@@ -143,7 +142,6 @@ impl Cluster {
 
 impl Engine {
     /// Sends a QoS 1 or 2 message that stored sessions may want. One from another node has a tag already.
-    #[inline(never)]
     pub(in crate::engine::cluster) fn send_replicated(
         &mut self,
         envelope: &mut Envelope<'_>,
@@ -220,7 +218,6 @@ impl Engine {
     }
 
     /// Delivers a transmission on this shard. Each partition gets its writes and the producer's number in one entry.
-    #[inline(never)]
     pub(in crate::engine::cluster) fn deliver_tagged(
         &mut self,
         envelope: &mut Envelope<'_>,

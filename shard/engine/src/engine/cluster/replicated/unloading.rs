@@ -68,7 +68,6 @@ impl Engine {
         self.continue_unloading(now, out);
     }
 
-    #[cold]
     pub(super) fn continue_unloading(&mut self, now: Instant, out: &mut Outputs) {
         let Some(mut unloading) = self.cluster.replication().unloading.take() else {
             return;

@@ -99,7 +99,6 @@ impl ReplicatedWills<'_> {
     }
 
     /// Begins the grace period if the end of the connection is not the device's fault.
-    #[inline(never)]
     pub(crate) fn handle_disconnect(
         &mut self,
         key: SessionKey,
@@ -139,7 +138,6 @@ impl ReplicatedWills<'_> {
     /// Withdraws a stored session's will at any later leader too.
     ///
     /// While too much is unconfirmed, the withdrawal is not sent, and a later leader may publish the will.
-    #[inline(never)]
     pub(crate) fn withdraw(&mut self, key: SessionKey) {
         if let Some((id, session)) = self.id_of(key).zip(self.clients.sessions.get(key)) {
             let state = self.cluster.replication();
@@ -149,7 +147,6 @@ impl ReplicatedWills<'_> {
     }
 
     /// Sends the will of a session that ends with its connection to its partition.
-    #[inline(never)]
     pub(crate) fn copy(&mut self, key: SessionKey) {
         let (clients, state) = (&mut *self.clients, self.cluster.replication());
         let Some((session, will)) = clients

@@ -142,7 +142,6 @@ impl Engine {
     }
 
     /// Schedules a will or a dead letter that has a `$delayed` topic. Its record is deleted once the delayed message is durable.
-    #[cold]
     fn delay_item(&mut self, key: InternalKey, message: &Message, now: Instant, out: &mut Outputs) {
         let waits = match self.delay(&message.as_ref(), (None, None), now, out) {
             Ok(waits) => waits,
@@ -252,7 +251,6 @@ impl Engine {
     }
 
     /// Sends an outbox record to the partition of its group member.
-    #[cold]
     fn run_assigned(
         &mut self,
         key: InternalKey,

@@ -46,7 +46,6 @@ impl Engine {
     }
 
     /// Opens the stream if `packet` was just parked by [`Self::open_proxy`]. Returns the outcome if the CONNECT is refused instead.
-    #[inline(never)]
     pub(in crate::engine::cluster) fn send_proxy_open(
         &mut self,
         key: ConnectionKey,
@@ -71,7 +70,6 @@ impl Engine {
     }
 
     /// Forwards packets from the start of `bytes` and gives their size, or what the driver does next.
-    #[inline(never)]
     pub(in crate::engine::cluster) fn forward_packets(
         &mut self,
         key: ConnectionKey,

@@ -237,7 +237,6 @@ impl Engine {
 
     /// Turns the actions for tunneled connections into channel frames, and removes them from `out`.
     /// Call it before performing any outputs.
-    #[inline]
     pub fn divert_proxied(&mut self, out: &mut Outputs) {
         if let Some((proxy, channels)) = self.cluster.proxy_mut() {
             proxy.tunnels.divert(channels, out);

@@ -86,7 +86,6 @@ impl HeldOutput {
     }
 
     /// Whether [`Self::flush`] has something to do.
-    #[inline]
     pub(super) fn can_flush(&self, channels: &Channels) -> bool {
         let is_ready = |(to, it): (&Endpoint, &ChannelShare)| {
             !it.streams.is_empty() && channels.unsent(*to).start >= it.end

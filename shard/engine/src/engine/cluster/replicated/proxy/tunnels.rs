@@ -94,7 +94,6 @@ impl Tunnels {
     }
 
     /// Performs the actions for tunneled connections, and removes them.
-    #[inline(never)]
     pub(super) fn divert(&mut self, channels: &mut Channels, out: &mut Outputs) {
         if self.by_key.is_empty() {
             return;
