@@ -101,7 +101,6 @@ impl PeerRings {
         if !self.reply_sender.has_pending() && !self.quic_rings.has_overflow() {
             return false;
         }
-        core::hint::cold_path();
         self.needs_wake |= self.reply_sender.flush_pending();
         self.needs_wake |= self.quic_rings.has_overflow();
         let has_overflow = self.quic_rings.flush_overflow();

@@ -200,7 +200,7 @@ impl Shard {
 
     /// Runs one turn: handles all input, then flushes the output.
     ///
-    /// After a sleep the CPU's caches are cold. A step that often has nothing to do is therefore guarded here, and not inlined.
+    /// After a sleep the CPU's caches are cold. A step that often has nothing to do is therefore guarded here.
     fn turn(&mut self) {
         self.begin_turn();
         self.check_wall_clock();

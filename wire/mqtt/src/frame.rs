@@ -76,7 +76,6 @@ pub(crate) fn frame_as<const LENIENT: bool>(
 }
 
 /// Rejects first bytes, other than those of PUBLISH, that are invalid in every version.
-// Not inlined, because that makes framing a PUBLISH slower.
 fn check_first_byte<const LENIENT: bool>(first_byte: u8) -> Result<(), DecodeError> {
     match PacketType::of(first_byte) {
         None => Err(DecodeError::ReservedType),

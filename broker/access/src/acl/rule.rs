@@ -181,7 +181,6 @@ impl Condition {
     }
 }
 
-/// Kept out of line, so that other conditions do not pay for the loop.
 fn has_attribute(principal: &Principal<'_>, name: &str, wanted: &Names) -> bool {
     principal
         .grant

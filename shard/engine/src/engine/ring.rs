@@ -43,7 +43,6 @@ impl Engine {
         }
     }
 
-    // Inlining would impose this large stack frame on all inputs.
     pub(super) fn handle_ring_message(
         &mut self,
         from: ShardId,

@@ -1,7 +1,5 @@
 //! Validates JSON text and records where each value is.
 
-use core::hint::cold_path;
-
 use super::search::{skip_digits, skip_unescaped};
 use crate::JsonError;
 use crate::limits::JSON_DEPTH_MAX;
@@ -59,9 +57,6 @@ pub(super) fn scan(text: &[u8], spans: &mut Vec<Span>) -> Result<(), JsonError> 
 }
 
 /// Each method takes the offset where its token starts and returns the one after it.
-///
-/// It is passed by value and all hot methods but `container` are inlined, so the text stays in
-/// registers.
 #[derive(Clone, Copy)]
 struct Scanner<'a> {
     text: &'a [u8],
@@ -83,7 +78,6 @@ impl Scanner<'_> {
     /// Optional white space, then `byte`.
     fn punctuation(self, mut at: usize, byte: u8) -> Scanned {
         if self.byte(at) != byte {
-            cold_path();
             at = self.skip_space(at);
             if self.byte(at) != byte {
                 return Err(syntax(at));

@@ -30,7 +30,6 @@ impl Shard {
         if !self.engine.record_turn(busy, idle) {
             return;
         }
-        core::hint::cold_path();
         let (shard, is_overloaded) = (self.id.0, self.engine.is_overloaded());
         turns.set_overloaded(is_overloaded);
         if is_overloaded {

@@ -80,7 +80,6 @@ impl Shard {
         match event {
             Event::Accepted { listener, socket } => self.accept(listener, socket),
             Event::AcceptFailed { listener, error } => {
-                core::hint::cold_path();
                 // Log only the first of consecutive failures.
                 if !self.state.accept_fails {
                     warn!(code = "accept_failed", listener = listener.index(), %error, "A listener could not accept a connection");

@@ -15,7 +15,6 @@ impl Shard {
         if self.state.now < due {
             return;
         }
-        core::hint::cold_path();
         self.rings.activate_all();
         self.begin_revocation_pass();
         let update = self.clock.wall_update(known);

@@ -47,7 +47,7 @@ impl<'a> PublishProperties<'a> {
         user_properties: UserProperties::in_section(&[]),
     };
 
-    /// Decodes a section; not inlined, so that messages without properties do not pay for it.
+    /// Decodes a section.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "the walk refuses the properties of other packets"

@@ -141,7 +141,7 @@ impl<const WHOLE: bool> Search<'_, WHOLE> {
         }
     }
 
-    /// Checks what the index does not imply. Most rules skip this, so it is kept out of line.
+    /// Checks what the index does not imply.
     fn matches(&self, rule: &AclRule, entry: &Entry) -> bool {
         let missing_placeholder = self
             .index

@@ -181,7 +181,6 @@ impl Engine {
 
     /// Handles a change of the peer address, and rechecks the session: bans and ACL rules may
     /// depend on it.
-    // Not inlined, because it is large and rarely called.
     pub(crate) fn handle_address_change(
         &mut self,
         key: ConnectionKey,
