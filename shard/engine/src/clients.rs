@@ -30,8 +30,8 @@ mod memory;
 mod origin;
 mod pending;
 mod persistent;
+mod retained_packets;
 mod retained_replay;
-mod retained_runs;
 mod rewrite;
 mod send_limit;
 mod session;
@@ -96,8 +96,8 @@ pub(crate) use self::pending::{
     Authorization, Authorized, EnhancedAuth, PendingPacket, Prefetching, ResumeCheck, Wait,
 };
 pub(crate) use self::persistent::{MovedEntry, from_record, order, to_record};
+pub(crate) use self::retained_packets::{RetainOutcome, RetainedPacket};
 pub(crate) use self::retained_replay::{BACKOFF_MIN, RetainedReplay, is_session_state};
-pub(crate) use self::retained_runs::{RetainOutcome, Run};
 pub use self::rewrite::Placeholders;
 pub use self::rewrite::split_prefix;
 pub(crate) use self::rewrite::{EffectiveTopic, is_within_limits, rewrite_and_mount};

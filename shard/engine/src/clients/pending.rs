@@ -8,7 +8,7 @@ use wire_message::{ClientId, Instant, Serial};
 use wire_mqtt::ReasonCode;
 
 use super::connection::Connection;
-use super::retained_runs::RetainedRuns;
+use super::retained_packets::RetainedPackets;
 use super::tap::Hooked;
 use crate::access::{
     AclRequest, Certificate, DeferringPolicy, Granted, LoadedRules, PeerProcess, Permission,
@@ -30,7 +30,7 @@ pub(crate) struct PendingPacket {
     pub(crate) charged: bool,
     /// The retained messages of this and following packets that were sent to their owners. Outlives
     /// the packet.
-    pub(crate) retained: RetainedRuns,
+    pub(crate) retained: RetainedPackets,
     /// The limit that ends or refuses the connection, as `skein why` names it.
     pub(crate) limit: Option<&'static str>,
     /// The mistake that ends it.

@@ -49,7 +49,7 @@ pub(crate) struct TapState {
     hook_context: HookContext,
     /// The rules that select the current topic.
     selected: Vec<u32>,
-    /// The last topic that any rule selected, and those rules. A burst on one topic is matched once.
+    /// The last topic that any rule selected, and those rules. A publish asks at several steps, and is matched once.
     last_match: (String, Vec<u32>),
     filters: Vec<FilterId>,
     /// The effects of events. They arise in the middle of other work, and are applied at the end of the call.

@@ -29,8 +29,6 @@ use crate::persistence::Watermarks;
 use crate::routing::{Envelope, Receivers, index};
 use crate::settings::Settings;
 
-pub(super) use self::run::{RunLimits, measure_run};
-
 /// Buffers that the fast path keeps for their allocations.
 #[derive(Debug, Default)]
 pub(super) struct FastPathBuffers {

@@ -37,15 +37,15 @@ impl Engine {
                 request @ (Request::Interest(_) | Request::Ignored | Request::Stream),
                 RingReply::Claimed(..) | RingReply::Applied(_),
             ) => self.complete_request(request, now, out),
-            (Request::Store(key, run), RingReply::Stored(_, entry)) => {
-                self.run_retained(key, run, Ok(Watermarks::on(from, entry)), out);
+            (Request::Store(key, place), RingReply::Stored(_, entry)) => {
+                self.packet_retained(key, place, Ok(Watermarks::on(from, entry)), out);
             }
             (Request::StoreItem(key), RingReply::Stored(_, entry)) => {
                 self.retain_handler()
                     .handle_reply(key, Ok(Watermarks::on(from, entry)), now);
             }
-            (Request::Store(key, run), RingReply::NotStored(_, why)) => {
-                self.run_retained(key, run, Err(why), out);
+            (Request::Store(key, place), RingReply::NotStored(_, why)) => {
+                self.packet_retained(key, place, Err(why), out);
             }
             (Request::StoreItem(key), RingReply::NotStored(_, why)) => {
                 self.retain_handler().handle_reply(key, Err(why), now);

@@ -28,7 +28,7 @@ pub(crate) enum Request {
     Retained(SessionKey),
     /// A part of a route.
     Route(ResolvingKey),
-    /// A retained message being stored, for one of a connection's runs of retained publishes.
+    /// A retained message being stored, for the packet at this place among a connection's retained publishes.
     Store(ConnectionKey, usize),
     /// A retained message being stored, for a publish of the engine itself.
     StoreItem(InternalKey),

@@ -199,11 +199,9 @@ fn retained_publishes_of_one_read_are_all_delivered_and_each_topic_keeps_its_las
             broker.reasons(publisher).len(),
             if qos == Qos::AtMostOnce { 0 } else { 60 }
         );
-        assert!(
-            broker.entries - entries <= 20,
-            "{} entries",
-            broker.entries - entries
-        );
+        // Each message may go to its topic's owner. The deliveries share entries.
+        let entries = broker.entries - entries;
+        assert!(entries <= 60 + 10, "{entries} entries");
         assert_eq!(broker.count(|it| it.messages_retained) - retained, 60);
         let late = broker.client(Version::V5, "late");
         let request = [FilterRequest::new("r/#", Qos::AtMostOnce)];

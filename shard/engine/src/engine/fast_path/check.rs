@@ -186,8 +186,8 @@ impl<'a> FastCheck<'a> {
                 packet_bytes_max,
                 ..RunLimits::BATCH
             };
-            let (last, all) = measure_run(input, version, &limits);
-            (packets, count) = (&input[..last.end], all);
+            let (size, all) = measure_run(input, version, &limits);
+            (packets, count) = (&input[..size], all);
         }
         Some(Admitted {
             connection: self.keys.0,

@@ -1,7 +1,5 @@
 //! Runs: consecutive QoS 0 or QoS 1 publishes of one client with the same topic, flags and properties.
 
-use core::ops::Range;
-
 use wire_message::Qos;
 use wire_mqtt::{RawPublish, Version};
 
@@ -9,11 +7,10 @@ use crate::limits::{PACKETS_BYTES_MAX, PACKETS_PER_TURN_MAX, SHARED_PAYLOAD_MIN}
 
 /// The bounds of a run. They do not apply to its first packet.
 #[derive(Debug)]
-pub(crate) struct RunLimits {
-    pub(crate) packets_max: usize,
-    pub(crate) bytes_max: usize,
-    pub(crate) packet_bytes_max: u32,
-    pub(crate) payload_bytes: Range<usize>,
+pub(super) struct RunLimits {
+    pub(super) packets_max: usize,
+    pub(super) bytes_max: usize,
+    pub(super) packet_bytes_max: u32,
 }
 
 impl RunLimits {
@@ -22,7 +19,6 @@ impl RunLimits {
         packets_max: PACKETS_PER_TURN_MAX,
         bytes_max: PACKETS_BYTES_MAX,
         packet_bytes_max: u32::MAX,
-        payload_bytes: 0..SHARED_PAYLOAD_MIN,
     };
 }
 
@@ -31,14 +27,12 @@ pub(super) fn packets(
     mut input: &[u8],
     version: Version,
 ) -> impl Iterator<Item = (RawPublish<'_>, &[u8])> {
-    core::iter::from_fn(
-        move || {
-            let (publish, size) = RawPublish::parse(input, version)?;
-            let packet;
-            (packet, input) = input.split_at(size as usize);
-            Some((publish, packet))
-        },
-    )
+    core::iter::from_fn(move || {
+        let (publish, size) = RawPublish::parse(input, version)?;
+        let packet;
+        (packet, input) = input.split_at(size as usize);
+        Some((publish, packet))
+    })
 }
 
 /// A cheap test for whether `next` can continue the run of `first`: the topic's last byte is in its place. Packets of 16 KiB and
@@ -51,43 +45,26 @@ pub(super) fn may_continue(first: &RawPublish<'_>, next: &[u8]) -> bool {
     first.qos != Qos::ExactlyOnce && places.get(usize::from(!is_short)) == first.topic.last()
 }
 
-/// The byte range of the last packet of the run at the start of `input`, and the number of its packets.
-pub(crate) fn measure_run(
-    input: &[u8],
-    version: Version,
-    limits: &RunLimits,
-) -> (Range<usize>, u32) {
+/// The size of the run at the start of `input`, and the number of its packets.
+pub(super) fn measure_run(input: &[u8], version: Version, limits: &RunLimits) -> (usize, u32) {
     let Some((first, size)) = RawPublish::parse(input, version) else {
-        return (0..0, 0);
+        return (0, 0);
     };
-    let (mut last, mut count) = (0..size as usize, 1);
-    let input = &input[..input.len().min(limits.bytes_max.max(last.end))];
-    let fits = |size: u32, payload: &[u8]| {
-        size <= limits.packet_bytes_max && limits.payload_bytes.contains(&payload.len())
-    };
-    // Packets that are equal up to their payloads need no parsing.
-    if first.packet_id.is_none() && fits(size, first.payload) {
-        let head = &input[..last.end - first.payload.len()];
-        while let Some(next) = input.get(last.end..last.end + size as usize)
-            && next.starts_with(head)
-            && (count as usize) < limits.packets_max
-        {
-            last = last.end..last.end + next.len();
-            count += 1;
-        }
-    }
-    while let Some((next, size)) = RawPublish::parse(&input[last.end..], version)
-        && input[last.end] == input[0]
+    let (mut end, mut count) = (size as usize, 1);
+    let input = &input[..input.len().min(limits.bytes_max.max(end))];
+    while let Some((next, size)) = RawPublish::parse(&input[end..], version)
+        && input[end] == input[0]
         && next.topic == first.topic
         && next.properties.len() == first.properties.len()
         && (next.properties.is_empty() || next.properties == first.properties)
-        && fits(size, next.payload)
+        && size <= limits.packet_bytes_max
+        && next.payload.len() < SHARED_PAYLOAD_MIN
         && (count as usize) < limits.packets_max
     {
-        last = last.end..last.end + size as usize;
+        end += size as usize;
         count += 1;
     }
-    (last, count)
+    (end, count)
 }
 
 #[cfg(test)]
@@ -108,18 +85,18 @@ mod tests {
             bytes_max,
             ..RunLimits::BATCH
         };
-        let no_payload = RunLimits {
-            payload_bytes: 0..1,
+        let short = RunLimits {
+            packet_bytes_max: 6,
             ..RunLimits::BATCH
         };
         for (packets, limits, expected) in [
-            ([&same[..], &same, &same], RunLimits::BATCH, (12..18, 3)),
-            ([&same[..], &longer, &same], RunLimits::BATCH, (13..19, 3)),
-            ([&same[..], &other, &same], RunLimits::BATCH, (0..6, 1)),
-            ([&same[..], &same, &same[..5]], RunLimits::BATCH, (6..12, 2)),
-            ([&same[..], &same, &same], limits(2, 100), (6..12, 2)),
-            ([&same[..], &same, &same], limits(9, 17), (6..12, 2)),
-            ([&same[..], &same, &same], no_payload, (0..6, 1)),
+            ([&same[..], &same, &same], RunLimits::BATCH, (18, 3)),
+            ([&same[..], &longer, &same], RunLimits::BATCH, (19, 3)),
+            ([&same[..], &other, &same], RunLimits::BATCH, (6, 1)),
+            ([&same[..], &same, &same[..5]], RunLimits::BATCH, (12, 2)),
+            ([&same[..], &same, &same], limits(2, 100), (12, 2)),
+            ([&same[..], &same, &same], limits(9, 17), (12, 2)),
+            ([&same[..], &longer, &same], short, (6, 1)),
         ] {
             let input = packets.concat();
             assert_eq!(measure_run(&input, Version::V311, &limits), expected);

@@ -183,8 +183,8 @@ fn run_at<'a>(
     if !may_continue(first, &rest[packet.len()..]) {
         return (packet, 1);
     }
-    let (last, count) = measure_run(rest, batch.sender.version, &RunLimits::BATCH);
-    (&rest[..last.end], count)
+    let (size, count) = measure_run(rest, batch.sender.version, &RunLimits::BATCH);
+    (&rest[..size], count)
 }
 
 impl Clients {

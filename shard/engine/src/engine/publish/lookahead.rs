@@ -4,13 +4,12 @@ use shard_topics::{Prefetch, RouteQuery, TopicKey};
 use wire_message::{Instant, Qos, ShardId, TopicRef};
 use wire_mqtt::{Frame, Publish, Side, Version, frame};
 
-use crate::clients::{Author, Prefetching, Run, Wait, is_within_limits};
+use crate::clients::{Author, Prefetching, RetainedPacket, Wait, is_within_limits};
 use crate::engine::Engine;
-use crate::engine::fast_path::{RunLimits, measure_run};
 use crate::interface::{MemoryPressure, Outputs, Retaining, RingMessage};
 use crate::key::ConnectionKey;
 use crate::limits::LOOKAHEAD_PACKETS_MAX;
-use crate::routing::{Request, index};
+use crate::routing::Request;
 
 /// The whole packets at the start of `input`, with their sizes; `None` for one that is not a valid PUBLISH.
 fn packets(
@@ -113,99 +112,72 @@ impl Engine {
         now: Instant,
         out: &mut Outputs,
     ) -> bool {
-        let runs = self.retained_runs(key, input);
+        let publishes = self.leading_retained(key, input);
         let Some((session, _)) = self.clients.session_of(key) else {
             return false;
         };
-        if runs.iter().map(|(_, run)| run.packets).sum::<u32>() < 2 {
+        if publishes.len() < 2 {
             return false;
         }
         self.retained_barrier
             .begin_batch(key, &self.clients.connections, now);
         let mut scratch = Vec::new();
-        for (last, run) in runs {
-            let Some(topic) = last.topic else { continue };
-            let message = self.message_of(session, &last, topic, &mut scratch, now);
-            let message = (message.to_message().into(), last.qos, Retaining::Client);
-            self.begin_retaining(key, message, run, now, out);
+        for (publish, bytes) in publishes {
+            let Some(topic) = publish.topic else { continue };
+            let message = self.message_of(session, &publish, topic, &mut scratch, now);
+            let message = (message.to_message().into(), publish.qos, Retaining::Client);
+            let packet = RetainedPacket {
+                bytes,
+                is_forwardable: !publish.payload.is_empty(),
+            };
+            self.begin_retaining(key, message, packet, now, out);
         }
         self.parks_for_retaining(key)
     }
 
-    /// Splits the leading retained publishes into runs by topic, each with its last packet. Stops
-    /// at a packet that could be rejected for a reason other than the retained limits.
-    fn retained_runs<'p>(
+    /// The leading retained publishes, with their sizes. Stops at a packet that could be rejected for a reason other than the
+    /// retained limits.
+    fn leading_retained<'p>(
         &mut self,
         key: ConnectionKey,
         input: &'p [u8],
-    ) -> Vec<(Publish<'p>, Run)> {
-        let mut runs: Vec<(Publish<'_>, Run)> = Vec::new();
+    ) -> Vec<(Publish<'p>, u32)> {
         let clients = &self.clients;
         let connection = clients
             .connections
             .get(key)
             .filter(|it| it.is_free() && !it.mounted);
         let Some((version, Some(session))) = connection.map(|it| (it.version, it.session)) else {
-            return runs;
+            return Vec::new();
         };
         if !clients.fast
             || clients.memory.pressure() != MemoryPressure::Normal
             || clients.store.journal().holds_publishers()
         {
-            return runs;
+            return Vec::new();
         }
         let payload_bytes_max = clients.settings.retained.payload_bytes_max as usize;
         let packet_bytes_max = clients.mqtt_at(key).connect.packet_bytes_max;
-        let kind = |it: &Publish<'p>| (it.topic, it.qos, it.payload.is_empty());
-        let decode = |input| packets(input, version, packet_bytes_max).next().flatten();
         // A packet beyond the Receive Maximum is refused, so it must not be retained.
         let quota = clients
             .sessions
             .get(session)
             .map_or(0, |it| it.inbound.quota(&clients.inbound_limits(session)));
-        let (mut rest, mut left) = (input, LOOKAHEAD_PACKETS_MAX.min(quota.into()));
-        while left > 0
-            && let Some((mut publish, bytes)) = decode(rest)
-        {
-            let Some(topic) = publish.topic else { break };
-            if !publish.retain
-                || publish.qos == Qos::ExactlyOnce
-                || publish.properties.topic_alias.is_some()
-                || publish.payload.len() > payload_bytes_max
-                || self.check_publish(key, &publish, topic).is_err()
-            {
-                break;
-            }
-            let mut new = Run {
-                packets: 1,
-                bytes,
-                is_forwardable: !publish.payload.is_empty(),
-            };
-            // The checks of the first packet hold for its whole run, unless they depend on the payload.
-            if new.is_forwardable && !self.clients.mqtt_at(key).payload_format_validated {
-                let limits = RunLimits {
-                    packets_max: left,
-                    bytes_max: usize::MAX,
-                    packet_bytes_max,
-                    payload_bytes: 1..payload_bytes_max + 1,
-                };
-                if let (last, count @ 2..) = measure_run(rest, version, &limits)
-                    && let Some((latest, _)) = decode(&rest[last.start..])
-                {
-                    (publish, new.packets, new.bytes) = (latest, count, index(last.end));
-                }
-            }
-            match runs.last_mut() {
-                Some((last, run)) if kind(last) == kind(&publish) => {
-                    *last = publish;
-                    (run.packets, run.bytes) = (run.packets + new.packets, run.bytes + new.bytes);
-                }
-                _ if self.may_retain_ahead(key, topic, publish.qos) => runs.push((publish, new)),
-                _ => break,
-            }
-            (rest, left) = (&rest[new.bytes as usize..], left - new.packets as usize);
-        }
-        runs
+        let may_retain = |(publish, _): &(Publish<'p>, u32)| {
+            publish.topic.is_some_and(|topic| {
+                publish.retain
+                    && publish.qos != Qos::ExactlyOnce
+                    && publish.properties.topic_alias.is_none()
+                    && publish.payload.len() <= payload_bytes_max
+                    && self.check_publish(key, publish, topic).is_ok()
+                    && self.may_retain_ahead(key, topic, publish.qos)
+            })
+        };
+        packets(input, version, packet_bytes_max)
+            .take(quota.into())
+            .map_while(core::convert::identity)
+            .take_while(may_retain)
+            .collect()
     }
 
     /// Whether the ACL is known to allow a retained publish, and no rule, hook or full queue can hold it back.

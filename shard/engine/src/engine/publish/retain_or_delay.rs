@@ -8,7 +8,7 @@ use wire_message::{Instant, Message, MessageRef, Qos};
 use wire_mqtt::{Publish, ReasonCode};
 
 use super::delayed::DelayError;
-use crate::clients::{RetainOutcome, Run, Wait, limit};
+use crate::clients::{RetainOutcome, RetainedPacket, Wait, limit};
 use crate::engine::Engine;
 use crate::engine::receive::Step;
 use crate::interface::{NotRetained, Outputs, Retaining, RingMessage};
@@ -88,7 +88,7 @@ impl Engine {
                 return Err(self.clients.park_for_store(key, now));
             }
             let message = (envelope.owned().clone(), publish.qos, retaining);
-            self.begin_retaining(key, message, Run::SINGLE, now, out);
+            self.begin_retaining(key, message, RetainedPacket::SINGLE, now, out);
             if self.parks_for_retaining(key) {
                 return Err(Step::Parked);
             }
@@ -125,12 +125,12 @@ impl Engine {
         self.clients.pending(key)?.retained.front()
     }
 
-    /// Asks the owner to retain the last message of `run`, whose packets have the given QoS.
+    /// Asks the owner to retain the message of `packet`, which has the given QoS.
     pub(super) fn begin_retaining(
         &mut self,
         key: ConnectionKey,
         (message, qos, retaining): (Arc<Message>, Qos, Retaining),
-        run: Run,
+        packet: RetainedPacket,
         now: Instant,
         out: &mut Outputs,
     ) {
@@ -138,15 +138,15 @@ impl Engine {
             return;
         };
         let is_urgent = connection.strict && qos != Qos::AtMostOnce;
-        let run = connection.pending_mut().retained.push(run);
+        let place = connection.pending_mut().retained.push(packet);
         let owner = TopicKey::new(message.topic(), self.info.seed).owner(self.info.shards);
         if owner == self.info.shard {
             let before = self.clients.store.journal().operations();
             let stored = self.store_retained(&message, retaining, now, out);
             let outcome = stored.map(|()| self.clients.store.waits_since(before));
-            self.run_retained(key, run, outcome, out);
+            self.packet_retained(key, place, outcome, out);
         } else {
-            let id = self.rings.register(Request::Store(key, run));
+            let id = self.rings.register(Request::Store(key, place));
             let entry = RingMessage::RetainedStore(id, message, retaining, is_urgent);
             self.rings.push(owner, entry, out);
         }
@@ -162,33 +162,20 @@ impl Engine {
         waits
     }
 
-    /// Records whether the topic's owner retained the last message of a run, and resumes the connection after its last run.
-    pub(crate) fn run_retained(
+    /// Records whether the topic's owner retained a packet's message, and resumes the connection after the last answer.
+    pub(crate) fn packet_retained(
         &mut self,
         key: ConnectionKey,
-        run: usize,
+        place: usize,
         outcome: RetainOutcome,
         out: &mut Outputs,
     ) {
         let Some(connection) = self.clients.connections.get_mut(key) else {
             return;
         };
-        let (runs, is_stored) = (&mut connection.pending_mut().retained, outcome.is_ok());
-        let is_retried = matches!(outcome, Err(NotRetained::Fetching));
-        // The owner has counted the last one, and deletions do not count.
-        let run = runs.complete(run, outcome);
-        let superseded = if run.is_forwardable && !is_retried {
-            run.packets - 1
-        } else {
-            0
-        };
-        let counters = &mut self.clients.counters;
-        if is_stored {
-            counters.messages_retained += u64::from(superseded);
-        } else {
-            (0..superseded).for_each(|_| Excess::Full.count(counters));
-        }
-        if runs.is_complete() {
+        let packets = &mut connection.pending_mut().retained;
+        packets.complete(place, outcome);
+        if packets.is_complete() {
             self.clients.resume(key, Wait::Stored, out);
         }
     }
