@@ -10,7 +10,7 @@ const VERSION_TAG: &str = "version=";
 const LEVEL_TAG: &str = "level=";
 
 /// The major and minor version of the previous release. Nodes of earlier ones are refused.
-const PREVIOUS: [u32; 2] = [0, 6];
+const PREVIOUS: [u32; 2] = [0, 7];
 
 /// A version of everything that nodes exchange or replicate. A cluster uses one that all its nodes support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,55 +21,10 @@ impl FeatureLevel {
     pub const FIRST: Self = Self(1);
 
     /// The lowest level at which this version serves clients: that of the previous release. A stored map is raised to it first.
-    pub const OLDEST: Self = Self(3);
-
-    /// From this level on, one of two voters announces its shutdown to the other.
-    pub const STOP_NOTICE: Self = Self(4);
-
-    /// The limits of the dead letters of rules are replicated.
-    pub const RULE_DEAD_LETTERS: Self = Self(4);
-
-    /// A replicated queue may have `overflow = auto`.
-    pub const AUTO_OVERFLOW: Self = Self(4);
-
-    /// The replicated configuration may have `authorization.no_match = auto`.
-    pub const AUTO_NO_MATCH: Self = Self(4);
-
-    /// An SQL connector may have `verify_hostname`.
-    pub const SQL_VERIFY_HOSTNAME: Self = Self(4);
-
-    /// API keys and enrolled devices may belong to a tenant.
-    pub const TENANT_KEYS: Self = Self(4);
-
-    /// Nodes send each other the entries of their audit logs, and a replicated rule may select them.
-    pub const AUDIT_COPIES: Self = Self(4);
-
-    /// Nodes ask each other for the digests of their access settings.
-    pub const ACCESS_DIGESTS: Self = Self(4);
-
-    /// The replicated configuration may have `dashboard.sso`, and the users that it creates.
-    pub const SINGLE_SIGN_ON: Self = Self(4);
-
-    /// A schema may consist of several files.
-    pub const SCHEMA_FILES: Self = Self(4);
-
-    /// Nodes withdraw delayed messages by topic and publisher.
-    pub const DELAYED_BY_TOPIC: Self = Self(4);
-
-    /// All nodes leave an MQTT source to the one that holds its session.
-    pub const SOURCE_FAILOVER: Self = Self(4);
-
-    /// Tenants have their own limits, and nodes ask each other for their usage.
-    pub const TENANTS: Self = Self(4);
-
-    /// Shards publish receipts for the API's commands, and withdraw queued messages.
-    pub const COMMAND_RECEIPTS: Self = Self(4);
+    pub const OLDEST: Self = Self(4);
 
     /// The highest level that this version supports.
     pub const LATEST: Self = Self(4);
-
-    /// The partition map records since when a node has been live, apart from its generation.
-    pub const LIVE_SINCE: Self = Self(4);
 }
 
 impl Default for FeatureLevel {
@@ -300,15 +255,15 @@ mod tests {
     #[test]
     fn the_tags_keep_their_text() {
         let mut profile = Profile::new("n", ([127, 0, 0, 1], 1).into());
-        release("0.6.0", 3).announce(&mut profile);
-        assert_eq!(profile.tags.join(" "), "version=0.6.0 level=3");
+        release("0.7.0", 4).announce(&mut profile);
+        assert_eq!(profile.tags.join(" "), "version=0.7.0 level=4");
     }
 
     #[test]
     fn the_previous_release_and_later_ones_are_admitted() {
-        for version in ["0.6.0", "0.6.12", "0.7.0-rc.1", "0.10.0", "1.0.0"] {
-            let other = release(version, 3);
-            let admitted = release("0.7.0", 4).admit(Some(&other), FeatureLevel(3));
+        for version in ["0.7.0", "0.7.12", "0.8.0-rc.1", "0.10.0", "1.0.0"] {
+            let other = release(version, 4);
+            let admitted = release("0.8.0", 5).admit(Some(&other), FeatureLevel(4));
             assert_eq!(admitted, Ok(()), "{version}");
         }
     }
@@ -316,18 +271,18 @@ mod tests {
     #[test]
     fn a_refusal_names_both_versions_and_the_way_to_upgrade() {
         let refusal = |other: Option<Release>, needed| {
-            let admitted = release("0.7.0", 4).admit(other.as_ref(), FeatureLevel(needed));
+            let admitted = release("0.8.0", 5).admit(other.as_ref(), FeatureLevel(needed));
             admitted.unwrap_err().to_string()
         };
         assert_eq!(
-            refusal(Some(release("0.5.0", 3)), 3),
-            "it runs Skein 0.5.0, and this node runs Skein 0.7.0, which needs 0.6.0 or later on all nodes: \
-             upgrade the running cluster to 0.6.0 first, or stop all nodes and upgrade them together"
-        );
-        assert!(refusal(None, 3).starts_with("it runs an earlier release or feature level, and"));
-        assert_eq!(
             refusal(Some(release("0.6.0", 3)), 4),
-            "it runs Skein 0.6.0 up to feature level 3, and this node runs Skein 0.7.0 at level 4: \
+            "it runs Skein 0.6.0, and this node runs Skein 0.8.0, which needs 0.7.0 or later on all nodes: \
+             upgrade the running cluster to 0.7.0 first, or stop all nodes and upgrade them together"
+        );
+        assert!(refusal(None, 4).starts_with("it runs an earlier release or feature level, and"));
+        assert_eq!(
+            refusal(Some(release("0.7.0", 4)), 5),
+            "it runs Skein 0.7.0 up to feature level 4, and this node runs Skein 0.8.0 at level 5: \
              upgrade it, or remove its `cluster.max_feature_level`"
         );
     }

@@ -14,7 +14,7 @@ const REMOVED_KEYS: [(&str, &str); 1] = [(
 )];
 
 /// Values that an earlier release accepted for a key that still exists.
-const REMOVED_VALUES: [(&str, &[&str]); 1] = [("cluster.max_feature_level", &["1", "2"])];
+const REMOVED_VALUES: [(&str, &[&str]); 1] = [("cluster.max_feature_level", &["1", "2", "3"])];
 
 /// The author under which 0.6.0 stored a value of two hours for [`UPGRADE_KEYS`].
 const UPGRADE_AUTHOR: &str = "an upgrade of Skein";

@@ -35,17 +35,17 @@ fn the_two_hours_of_an_upgrade_are_dropped_and_those_of_an_operator_stay() {
 #[test]
 fn a_stored_limit_of_a_removed_feature_level_is_dropped() {
     let key = "cluster.max_feature_level";
-    for value in ["1", "2", "\"2\""] {
+    for value in ["1", "2", "3", "\"3\""] {
         assert_eq!(stored(key, value, "ada"), Changes::default());
     }
-    assert_eq!(stored(key, "3", "ada"), change(key, "3", "ada"));
-    let section = stored("cluster", "{max_feature_level = 2, replicas = 5}", "ada");
+    assert_eq!(stored(key, "4", "ada"), change(key, "4", "ada"));
+    let section = stored("cluster", "{max_feature_level = 3, replicas = 5}", "ada");
     let cluster = load_changed(None, &section, []).unwrap().config.cluster;
     assert_eq!(
         (cluster.max_feature_level.chosen(), cluster.replicas),
         (None, 5)
     );
-    let error = read("level", "cluster.max_feature_level = 2").unwrap_err();
+    let error = read("level", "cluster.max_feature_level = 3").unwrap_err();
     assert!(error.to_string().contains(key), "{error}");
 }
 

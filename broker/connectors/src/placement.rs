@@ -37,8 +37,6 @@ pub struct Roster {
     pub candidates: Vec<String>,
     /// The names of all nodes, whether they are up or down.
     pub names: Vec<String>,
-    /// Whether the cluster may have nodes of 0.6.0, which all subscribe and keep no session by default.
-    pub is_upgrading: bool,
 }
 
 impl Roster {

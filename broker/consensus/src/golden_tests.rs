@@ -242,7 +242,8 @@ fn requests_to_a_member_match_their_samples() {
         "vote": vote(), "prev_log_id": log_id(4), "leader_commit": log_id(3),
         "entries": [{"log_id": log_id(5), "payload": "Blank"}],
     });
-    let ballot = json!({"vote": vote(), "last_log_id": log_id(5), "leadership_transfer": true});
+    let ballot =
+        json!({"vote": vote(), "last_log_id": log_id(5), "leadership_transfer_from": vote()});
     let meta = json!({
         "last_log_id": log_id(5), "snapshot_id": "",
         "last_membership": {"log_id": log_id(1), "membership": membership()},

@@ -80,7 +80,8 @@ pub struct Parent {
     pub(crate) earlier: Vec<MapId>,
     /// The IDs of the nodes whose copies continue under the new map.
     pub survivors: Vec<String>,
-    /// Version 0.6.0 requires this field, and deletes its copies if it is set. So it is set only after a handover.
+    /// Whether `survivors` is empty. Nothing reads it, but 0.7.0 refuses a map without it.
+    #[serde(default)]
     pub(crate) is_lossless: bool,
 }
 

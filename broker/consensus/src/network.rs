@@ -40,8 +40,8 @@ pub(crate) enum Request {
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum MemberRequest {
     Append(AppendEntriesRequest<Types>),
-    PreVote(Ballot),
-    Vote(Ballot),
+    PreVote(VoteRequest<Types>),
+    Vote(VoteRequest<Types>),
     Snapshot(VoteOf<Types>, SnapshotMetaOf<Types>, Arc<State>),
     Transfer(TransferLeaderRequest<Types>),
     /// To the leader: the latest version, confirmed by a majority.
@@ -52,33 +52,6 @@ pub(crate) enum MemberRequest {
     Retire(u64),
     /// To the leader: the configuration of a joining node, which replaces the group's if it prevails.
     Adopt(Box<(Status, Arc<State>)>),
-}
-
-/// A request for a vote, in a form that nodes of 0.6.0 read too.
-#[derive(Debug, Deserialize, Serialize)]
-pub(crate) struct Ballot {
-    #[serde(flatten)]
-    request: VoteRequest<Types>,
-    /// Whether a leader has handed over to the candidate. 0.6.0 does not say which.
-    #[serde(default)]
-    leadership_transfer: bool,
-}
-
-impl Ballot {
-    const fn new(request: VoteRequest<Types>) -> Self {
-        Self {
-            leadership_transfer: request.leadership_transfer_from.is_some(),
-            request,
-        }
-    }
-
-    /// The request to a voter whose vote is `own`. A transfer that names no leader is from the one that it follows.
-    fn into_request(mut self, own: VoteOf<Types>) -> VoteRequest<Types> {
-        if self.leadership_transfer {
-            self.request.leadership_transfer_from.get_or_insert(own);
-        }
-        self.request
-    }
 }
 
 /// The reply to [`MemberRequest::Append`].
@@ -169,8 +142,8 @@ impl MemberRequest {
                 let result = raft.append_entries(request).await;
                 json(result.as_ref().map(AppendReply::of))
             }
-            Self::PreVote(ballot) => json(raft.pre_vote(ballot.request).await),
-            Self::Vote(ballot) => json(raft.vote(ballot.into_request(running.vote())).await),
+            Self::PreVote(request) => json(raft.pre_vote(request).await),
+            Self::Vote(request) => json(raft.vote(request).await),
             Self::Snapshot(vote, meta, _) if !running.can_install(&vote, meta.last_log_id) => {
                 Err("the snapshot contradicts its leader's vote or the applied entries".to_owned())
             }
@@ -259,7 +232,7 @@ impl RaftNetworkV2<Types> for Connection {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let request = MemberRequest::Vote(Ballot::new(request));
+        let request = MemberRequest::Vote(request);
         Ok(self.call(request, &option).await?)
     }
 
@@ -268,7 +241,7 @@ impl RaftNetworkV2<Types> for Connection {
         request: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        let request = MemberRequest::PreVote(Ballot::new(request));
+        let request = MemberRequest::PreVote(request);
         Ok(self.call(request, &option).await?)
     }
 
@@ -299,20 +272,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transfer_of_leadership_is_understood_by_both_versions() {
+    fn a_vote_request_of_the_previous_release_names_the_leader_that_hands_over() {
         let vote = |term: u64| json!({"leader_id": {"term": term, "node_id": u64::MAX}, "committed": true});
-        let own: VoteOf<Types> = serde_json::from_value(vote(1)).unwrap();
-        for is_transfer in [true, false] {
-            let old =
-                json!({"vote": vote(2), "last_log_id": null, "leadership_transfer": is_transfer});
-            let ballot: Ballot = serde_json::from_str(&old.to_string()).unwrap();
-            let request = ballot.into_request(own);
-            assert_eq!(request.leadership_transfer_from, is_transfer.then_some(own));
-            assert_eq!(
-                json!(Ballot::new(request))["leadership_transfer"],
-                is_transfer
-            );
-        }
+        let sent = json!({
+            "vote": vote(2), "last_log_id": null,
+            "leadership_transfer_from": vote(1), "leadership_transfer": true,
+        });
+        let request: VoteRequest<Types> = serde_json::from_str(&sent.to_string()).unwrap();
+        assert_eq!(json!(request.leadership_transfer_from), vote(1));
     }
 
     #[test]

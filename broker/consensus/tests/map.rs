@@ -287,9 +287,7 @@ async fn only_one_of_two_nodes_recovers_by_itself_after_a_shutdown() {
         let after = cluster.map(A).unwrap();
         assert!(after.map.partitions().all(|(_, it)| it.history.0 == 0));
         assert_eq!(after.map.importing().count(), 0);
-        // No version may take the recovery as a reason to delete its copies.
-        let is_lossless = |it| serde_json::to_value(it).unwrap()["is_lossless"] == true;
-        let parent = after.parent.map(|it| (it.id, is_lossless(it)));
+        let parent = after.parent.map(|it| (it.id, it.is_handed_over()));
         assert_eq!(parent, (names.len() == 2).then_some((before.id, false)));
         cluster.isolate(&[]);
         cluster.settle().await;

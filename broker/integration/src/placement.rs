@@ -8,8 +8,7 @@ use std::{fs, io};
 
 use broker_connectors::{History, Plan, Roster};
 use broker_control::{
-    BrokerHandle, ClusterView, FeatureLevel, INSTALLATION_FILE, MemberState, NodeId, random_bytes,
-    write_private,
+    BrokerHandle, ClusterView, INSTALLATION_FILE, MemberState, random_bytes, write_private,
 };
 use tokio::sync::Mutex;
 use tokio::time::sleep;
@@ -133,11 +132,7 @@ pub(crate) async fn place(shared: &Shared, plan: &Plan) {
 }
 
 fn roster(broker: &BrokerHandle, view: &ClusterView) -> Roster {
-    let (id, mut live) = broker.live_nodes().unwrap_or_default();
-    let is_upgrading = view.features.level < FeatureLevel::SOURCE_FAILOVER.0;
-    if is_upgrading && live.iter().any(|&node| is_upgraded(view, node)) {
-        live.retain(|&node| is_upgraded(view, node));
-    }
+    let (id, live) = broker.live_nodes().unwrap_or_default();
     let members = view.members.iter();
     let expected = members.filter(|it| it.state != MemberState::Gone);
     let names = expected.map(|it| &it.name).chain([&view.name]);
@@ -146,24 +141,7 @@ fn roster(broker: &BrokerHandle, view: &ClusterView) -> Roster {
         own: view.id.to_string(),
         candidates: live.iter().map(ToString::to_string).collect(),
         names: names.map(ToString::to_string).collect(),
-        is_upgrading,
     }
-}
-
-/// Whether a node is later than 0.6.0. Its level alone does not tell, since `cluster.max_feature_level` lowers that.
-fn is_upgraded(view: &ClusterView, node: NodeId) -> bool {
-    let member = view.members.iter().find(|it| it.id == node);
-    let name = member.map(|it| &it.name);
-    let name = name.or((node == view.id).then_some(&view.name));
-    let mut nodes = view.features.nodes.iter();
-    nodes.any(|it| {
-        let is_later = it
-            .version
-            .as_ref()
-            .is_some_and(|it| !it.starts_with("0.6."));
-        Some(&it.name) == name
-            && (is_later || it.max_feature_level >= Some(FeatureLevel::SOURCE_FAILOVER.0))
-    })
 }
 
 #[cfg(test)]

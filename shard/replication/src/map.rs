@@ -177,7 +177,7 @@ impl PartitionMap {
         (!node.failed).then_some(node.generation)
     }
 
-    /// The epoch since which a node has been live continuously. Below [`FeatureLevel::LIVE_SINCE`] it can be a later one.
+    /// The epoch since which a node has been live continuously. It can be a later one if it dates from before feature level 4.
     #[must_use]
     pub fn live_since(&self, id: NodeId) -> Option<Epoch> {
         let node = self.nodes.get(&id).filter(|it| !it.failed)?;

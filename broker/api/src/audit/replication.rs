@@ -9,7 +9,7 @@ use std::io;
 
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, header};
-use broker_control::{BrokerHandle, FeatureLevel, MemberState, NodeId};
+use broker_control::{BrokerHandle, MemberState, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -56,9 +56,7 @@ impl Replicator {
         let mut tasks: BTreeMap<NodeId, JoinHandle<()>> = BTreeMap::new();
         loop {
             let written = *self.written.borrow_and_update();
-            let view = self.broker.cluster();
-            let view =
-                view.filter(|it| !it.has_left && it.features.level >= FeatureLevel::AUDIT_COPIES.0);
+            let view = self.broker.cluster().filter(|it| !it.has_left);
             let mut former = core::mem::take(&mut tasks);
             if let Some(view) = view {
                 for peer in view.members.iter().filter(|it| it.state == MemberState::Up) {

@@ -4,7 +4,7 @@ use core::convert::Infallible;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use broker_control::{BrokerHandle, FeatureLevel};
+use broker_control::BrokerHandle;
 
 use super::keys::{Caller, KeyError, is_tenant_name};
 use crate::request::{ErrorCode, Problem};
@@ -30,16 +30,12 @@ impl Namespace {
         })
     }
 
-    /// Refuses an invalid name, a removed tenant, and any tenant while the names of tenants are not reserved on all nodes.
+    /// Refuses an invalid name, a removed tenant, and any tenant while the names of tenants are not reserved.
     pub(crate) fn check(broker: &BrokerHandle, tenant: &str) -> Result<(), Problem> {
-        let needed = FeatureLevel::TENANT_KEYS.0;
-        let cluster = broker.cluster();
         let message = if !is_tenant_name(tenant) {
             format!("`tenant`: {}", KeyError::Tenant)
         } else if !broker.is_set_to("tenants.isolate", "true") {
             "`tenant` requires `tenants.isolate`".to_owned()
-        } else if cluster.is_some_and(|it| it.features.level < needed) {
-            format!("`tenant` needs feature level {needed}: upgrade all nodes first")
         } else if broker.tenants().is_some_and(|it| it.is_removed(tenant)) {
             "`tenant`: it was removed; create it again first".to_owned()
         } else {

@@ -1,5 +1,7 @@
 //! Requests that a handler sends to the other nodes in the broker's name, after it has authorized its own caller.
 
+use std::collections::BTreeSet;
+
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{Method, StatusCode, header};
@@ -27,7 +29,7 @@ pub(crate) async fn ask_others(
 ) -> Vec<Result<Value, Problem>> {
     let answers = ask_each(broker, (&Method::GET, path), &Value::Null, coverage).await;
     for answer in &answers {
-        coverage.add(answer.served.as_ref());
+        coverage.add(&answer.served);
     }
     answers.into_iter().map(result_of).collect()
 }
@@ -35,7 +37,7 @@ pub(crate) async fn ask_others(
 /// Fails with 503 unless a node serves the partition of a client's session, or another has its clean session. It changes nothing.
 pub(super) async fn ask_leader(broker: &BrokerHandle, client: &str) -> Result<(), Problem> {
     let mut coverage = Coverage::new(broker, Some(client));
-    coverage.add(Some(&broker.served_partitions().await));
+    coverage.add(&broker.served_partitions().await);
     if coverage.check().is_ok() {
         return Ok(());
     }
@@ -63,7 +65,7 @@ pub(crate) async fn ask_owner<F: Future<Output = Result<Value, Problem>>>(
             Err(problem) if !Certainty::of(problem.status).is_conclusive() => NodeResponse {
                 status: problem.status,
                 json: json!(problem),
-                served: None,
+                served: BTreeSet::new(),
             },
             conclusive => return conclusive.map(Some),
         };

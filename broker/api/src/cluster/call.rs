@@ -265,7 +265,7 @@ pub(super) struct NodeResponse {
     /// Null if there is no body.
     pub(super) json: Value,
     /// The partitions that the node has served meanwhile, if it has listed them.
-    pub(super) served: Option<BTreeSet<u16>>,
+    pub(super) served: BTreeSet<u16>,
 }
 
 impl NodeResponse {

@@ -1,8 +1,7 @@
 //! Lets only one node replace a version of a resource.
 //!
 //! Each node checks `If-Match` against its own copy, which may not have another node's write yet. So it first claims the version
-//! at the arbiter: the node with the lowest ID that is up. A claim is a GET of the resource with a header, which a node of the
-//! previous release answers as any other GET.
+//! at the arbiter: the node with the lowest ID that is up. A claim is a GET of the resource with a header.
 
 use core::time::Duration;
 use std::collections::VecDeque;

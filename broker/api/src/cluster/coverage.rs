@@ -65,16 +65,12 @@ impl Coverage {
             return search.await;
         }
         let (found, served) = with_served(broker, search).await;
-        self.add(Some(&served));
+        self.add(&served);
         found
     }
 
-    /// Records a node's answer. A node of 0.6.0 lists no partitions, and may lead any.
-    pub(super) fn add(&mut self, served: Option<&BTreeSet<u16>>) {
-        let Some(served) = served else {
-            *self = Self::COMPLETE;
-            return;
-        };
+    /// Records the partitions for which a node has answered.
+    pub(super) fn add(&mut self, served: &BTreeSet<u16>) {
         if let Some(missing) = &mut self.missing {
             missing.retain(|partition| !served.contains(partition));
         }
@@ -93,7 +89,7 @@ impl Coverage {
     ) -> Result<NodeResponse, Problem> {
         let mut best = local;
         for other in others {
-            self.add(other.served.as_ref());
+            self.add(&other.served);
             if Certainty::of(other.status) > Certainty::of(best.status) {
                 best = other;
             }
@@ -148,9 +144,11 @@ pub(super) fn write_served(served: &BTreeSet<u16>, headers: &mut HeaderMap) {
     headers.insert(SERVED, value.expect("a list of numbers is printable ASCII"));
 }
 
-/// The partitions that a response lists, if any.
-pub(super) fn read_served(headers: &HeaderMap) -> Option<BTreeSet<u16>> {
-    serde_json::from_slice(headers.get(SERVED)?.as_bytes()).ok()
+/// The partitions that a response lists. There are none without the header.
+pub(super) fn read_served(headers: &HeaderMap) -> BTreeSet<u16> {
+    let listed = headers.get(SERVED);
+    let served = listed.and_then(|it| serde_json::from_slice(it.as_bytes()).ok());
+    served.unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -185,11 +183,7 @@ mod tests {
         assert_eq!(outcome(404, &[]), 503);
         assert_eq!(outcome(404, &[(404, Some("[1]")), (404, Some("[]"))]), 503);
         assert_eq!(outcome(404, &[(404, Some("[1]")), (404, Some("[7]"))]), 404);
-    }
-
-    #[test]
-    fn not_found_is_final_from_a_node_of_the_previous_release() {
-        assert_eq!(outcome(404, &[(404, Some("[1]")), (404, None)]), 404);
+        assert_eq!(outcome(404, &[(404, Some("[1]")), (404, None)]), 503);
     }
 
     #[test]

@@ -52,14 +52,13 @@ fn forwarded_callers_match_their_samples() {
 }
 
 #[test]
-fn the_previous_release_cannot_read_a_forwarded_tenant_key() {
+fn a_forwarded_tenant_key_matches_its_sample() {
     let (mut sent, _) = sample(Role::Publisher);
     sent.tenant = Some("acme".into());
     let mut request = Request::new(Body::empty());
     write_caller(Some(&sent), request.headers_mut()).unwrap();
     let header = r#"["j\u00fcrgen","publisher",[],false,"acme"]"#;
     assert_eq!(request.headers()["skein-caller"], header);
-    assert!(serde_json::from_str::<(String, String, Vec<String>, bool)>(header).is_err());
     request.extensions_mut().insert(FromNode);
     assert_eq!(caller(&request).unwrap().tenant, sent.tenant);
 }

@@ -247,10 +247,6 @@ async fn retire(broker: &BrokerHandle, name: &str, state: TenantState) -> Result
 }
 
 fn store(broker: &BrokerHandle) -> Result<Arc<TenantStore>, Problem> {
-    if let Some(level) = broker.level_needed_for_tenants() {
-        let message = format!("tenants need feature level {level}: upgrade all nodes first");
-        return Err(Problem::bad_request(message));
-    }
     let store = broker.tenants();
     store.ok_or_else(|| Problem::not_found("there are no tenants without `tenants.isolate`"))
 }

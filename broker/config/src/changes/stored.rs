@@ -27,7 +27,7 @@ impl Changes {
         }
     }
 
-    /// Whether the content of the file is a single JSON value, as 0.6.0 and other tools need it.
+    /// Whether the content of the file is a single JSON value, as other tools need it.
     #[must_use]
     pub fn is_compacted(content: &[u8]) -> bool {
         serde_json::from_slice::<Value>(content).is_ok()

@@ -45,7 +45,7 @@ section! {
         recover_after: Auto<Limit<Interval>> = "auto",
         /// The highest feature level that this node offers. Set it to the cluster's present level before an upgrade to keep a rollback
         /// possible. `auto`: the highest that this version supports.
-        max_feature_level: Auto<u16> = "auto"; in "3..65535",
+        max_feature_level: Auto<u16> = "auto"; in "4..65535",
         /// How long a connecting client, a command to a sleeping device or a session import waits for the leader of its partition. A
         /// persistent client is then refused with 0x88, and a clean one is admitted.
         session_wait: Interval = "5s"; in "3s..10m",

@@ -41,7 +41,6 @@ impl Duty {
                 return Self::Subscribe(format!("{node}:{installation}"));
             }
             Some(cluster) if !mqtt.has_exact_ids() => cluster.is_chosen_for(name),
-            Some(cluster) if cluster.is_upgrading => Some(true),
             // An exact ID cannot move to another node, so the session waits for the first node that has one.
             Some(cluster) => {
                 let listed = mqtt.settings.static_clientids.iter();
@@ -89,7 +88,6 @@ mod tests {
                 own: own.to_owned(),
                 candidates: candidates.iter().map(|&it| it.to_owned()).collect(),
                 names: NODES.map(str::to_owned).into(),
-                is_upgrading: false,
             }),
         }
     }

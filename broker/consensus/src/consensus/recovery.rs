@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use cluster_link::{FeatureLevel, NodeId};
+use cluster_link::NodeId;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
@@ -55,7 +55,6 @@ impl Consensus {
         let Shared { host, settings, .. } = &*self.0;
         if let [one, two] = &self.overview().voters[..]
             && [one, two].contains(&&settings.node)
-            && running.state().level() >= FeatureLevel::STOP_NOTICE
         {
             let other = if *one == settings.node { two } else { one };
             // Without the notice, the other node waits for this one or for the operator.

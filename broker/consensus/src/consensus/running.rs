@@ -149,10 +149,6 @@ impl Running {
         read(&self.raft.metrics().borrow_watched())
     }
 
-    pub(crate) fn vote(&self) -> VoteOf<Types> {
-        self.read(|metrics| metrics.vote)
-    }
-
     pub(super) fn is_alive(&self) -> bool {
         self.read(|metrics| metrics.running_state.is_ok())
     }

@@ -1,6 +1,6 @@
-//! The handshake against a peer that sends the bytes of 0.6.0, in both roles.
+//! The handshake against a peer that sends the bytes of 0.7.0, in both roles.
 //!
-//! The keys are ephemeral, so the samples are the plaintext. This version may append fields, which 0.6.0 ignores.
+//! The keys are ephemeral, so the samples are the plaintext. This version may append fields, which 0.7.0 ignores.
 
 use std::sync::Arc;
 
@@ -26,28 +26,17 @@ const PURPOSES: [(Purpose, &[u8], &[u8]); 4] = [
 
 const INTRODUCTION: &[u8] = b"skein \x02\x01";
 
-/// The supported and the active feature level. Node 1 runs this version, and node 2 runs 0.6.0.
-const fn levels(node: u8) -> &'static [u8] {
-    if node == 1 {
-        b"\0\x04\0\x03"
-    } else {
-        b"\0\x03\0\x03"
-    }
-}
+/// The supported and the active feature level, of this version (node 1) and of 0.7.0 (node 2).
+const LEVELS: &[u8] = b"\0\x04\0\x04";
 
-/// Shard 1 of 2, in the first run of a node at feature level 3.
+/// Shard 1 of 2, in the first run of a node at feature level 4.
 fn identity(node: u8) -> Vec<u8> {
-    [
-        &[node; 16][..],
-        b"\0\0\0\0\0\0\0\x01\x01\0\x02",
-        levels(node),
-    ]
-    .concat()
+    [&[node; 16][..], b"\0\0\0\0\0\0\0\x01\x01\0\x02", LEVELS].concat()
 }
 
-/// The node `n` of the cluster `c`, with link version 3 and feature level 3.
+/// The node `n` of the cluster `c`, with link version 3 and feature level 4.
 fn introduction(node: u8) -> Vec<u8> {
-    [&[node; 16][..], b"\0\0\x01c\0\x01n\0\x03", levels(node)].concat()
+    [&[node; 16][..], b"\0\0\x01c\0\x01n\0\x03", LEVELS].concat()
 }
 
 async fn connected() -> (TcpStream, TcpStream) {
@@ -143,7 +132,7 @@ async fn the_handshake_of_each_purpose_matches_its_sample() {
 async fn a_node_of_a_refused_release_gets_no_reply() {
     let (nodes, _commands) = nodes();
     let mut old = other(1, 100);
-    Arc::make_mut(&mut old.profile).tags = ["version=0.5.0".into(), "level=3".into()].into();
+    Arc::make_mut(&mut old.profile).tags = ["version=0.6.0".into(), "level=3".into()].into();
     nodes.up(&old);
     let (near, far) = connected().await;
     let request = [&[1; 16][..], &identity(2)].concat();
@@ -151,7 +140,7 @@ async fn a_node_of_a_refused_release_gets_no_reply() {
     let reply = |_: &_, _| panic!("the node is answered");
     let error = respond(near, &nodes.own, false, reply).await.unwrap_err();
     assert!(
-        error.to_string().starts_with("it runs Skein 0.5.0"),
+        error.to_string().starts_with("it runs Skein 0.6.0"),
         "{error}"
     );
     peer.await

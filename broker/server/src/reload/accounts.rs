@@ -30,7 +30,6 @@ impl Reload {
     ) -> anyhow::Result<(Accounts, Loaded)> {
         let loaded = self.load_snapshot(changes).await?;
         changes::check_not_overridden(request, &loaded.values)?;
-        self.check_new_keys(request)?;
         Ok((Accounts::read(&loaded.config)?, loaded))
     }
 

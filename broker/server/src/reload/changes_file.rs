@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use broker_config::{CHANGES_FILE, Changes};
-use broker_control::{NodeHistory, REWRITTEN_BYTES_MAX, append_private, write_private};
+use broker_control::{REWRITTEN_BYTES_MAX, append_private, write_private};
 use tracing::warn;
 
-/// Reads and writes the file. It is compacted with the node's history on opening, when idle, and on drop.
+/// Reads and writes the file. It is compacted on opening and when idle.
 pub(super) struct ChangesFile {
     data_dir: PathBuf,
     written: Option<Written>,
@@ -127,27 +127,18 @@ impl ChangesFile {
         Ok(())
     }
 
-    /// Rewrites the file and the node's history if they have appended records, which 0.6.0 can't read.
+    /// Rewrites the file if it has appended records, so that it is one JSON value again.
     fn compact(&mut self) {
-        let changes = self.read().and_then(|stored| match stored.content {
+        let compacted = self.read().and_then(|stored| match stored.content {
             Some(content) if !Changes::is_compacted(&content) => self.rewrite(stored.changes),
             Some(_) | None => Ok(()),
         });
-        let history = NodeHistory::compact(&self.data_dir);
-        if let Err(error) = changes.and_then(|()| history.context("write the history")) {
+        if let Err(error) = compacted {
             let reason = format!("{error:#}");
             warn!(
                 code = "config_not_compacted",
                 reason, "Could not compact the stored run-time changes"
             );
-        }
-    }
-}
-
-impl Drop for ChangesFile {
-    fn drop(&mut self) {
-        if self.written.is_some() {
-            self.compact();
         }
     }
 }
@@ -205,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_compacted_when_idle_on_drop_and_on_opening() {
+    fn the_file_is_compacted_when_idle_and_on_opening() {
         let (folder, mut file) = appended();
         file.tick();
         assert!(!is_compacted(&folder, 101));
@@ -215,9 +206,6 @@ mod tests {
         file.write(changes(99)).unwrap();
         assert!(!is_compacted(&folder, 99));
         let (path, content) = (file.path(), fs::read(file.path()).unwrap());
-        drop(file);
-        assert!(is_compacted(&folder, 99));
-
         fs::write(path, [&content[..], b"{\"torn"].concat()).unwrap();
         let _reopened = ChangesFile::open(folder.path());
         assert!(is_compacted(&folder, 99));

@@ -9,7 +9,6 @@ use broker_config::{
     Changes, Config, Effective, FileSnapshot, LoadError, Loaded, Scope, check_tls_kept, is_written,
 };
 use broker_control::{AccessChain, BrokerHandle, ConfigChange, Control, NodeHistory, changes_of};
-use cluster_link::FeatureLevel;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
@@ -19,36 +18,6 @@ use super::{Reload, Report, Reread, changes, drop_in_background, protection};
 use crate::listeners::plans;
 use crate::transports::transports;
 use crate::{access, environment, logging, start_check};
-
-/// The keys that the previous release does not know, with the feature level from which a cluster replicates them.
-const NEW_KEYS: [(&str, FeatureLevel); 5] = [
-    ("tenants.max_delayed_messages", FeatureLevel::TENANTS),
-    ("tenants.max_retained_bytes", FeatureLevel::TENANTS),
-    ("tenants.max_retained_messages", FeatureLevel::TENANTS),
-    (
-        "rule_engine.dead_letter_ttl",
-        FeatureLevel::RULE_DEAD_LETTERS,
-    ),
-    (
-        "rule_engine.max_dead_letter_bytes",
-        FeatureLevel::RULE_DEAD_LETTERS,
-    ),
-];
-
-/// An event that the previous release does not know.
-const AUDIT_EVENT: &str = "$events/sys/audit";
-
-/// Whether `value` gives a schema further files, or lets it import another schema.
-fn has_schema_files(value: &Effective) -> bool {
-    let (path, text) = (&value.path, &value.text);
-    let mut quoted = text.split(['"', '\'', '\\']);
-    let is_import =
-        |it: &str| it.strip_suffix(".proto").is_some() && !it.starts_with("google/protobuf/");
-    path.starts_with("schema_registry")
-        && (path.split('.').nth(3) == Some("files")
-            || text.contains(r#""files":["#)
-            || quoted.any(is_import))
-}
 
 /// A validated change.
 struct Validated {
@@ -93,63 +62,6 @@ impl Reload {
                  already uses feature level {}, which can't be lowered",
                 cluster.features.level
             );
-        }
-        Ok(())
-    }
-
-    /// Refuses to replicate a key or a value that a node of the cluster may not know: that node could apply no later change.
-    pub(super) fn check_new_keys(&self, request: &ConfigChange) -> anyhow::Result<()> {
-        let cluster = self.broker.as_ref().and_then(BrokerHandle::cluster);
-        let level = cluster.map(|it| it.features.level);
-        let Some(level) = level.filter(|it| !request.is_node_only && *it < FeatureLevel::LATEST.0)
-        else {
-            return Ok(());
-        };
-        let values = request.values.iter();
-        let values =
-            Effective::set_by(values.filter_map(|(key, it)| Some((&**key, it.as_deref()?))));
-        // A queue is listed as one value, in JSON.
-        let has_auto_overflow = values.iter().any(|it| {
-            it.path.starts_with("mq.declared.") && it.text.contains(r#""overflow":"auto""#)
-        });
-        let is_set = |key: &str| {
-            request.values.get(key).is_some_and(Option::is_some)
-                || values.iter().any(|it| it.path == key)
-        };
-        let has_auto_no_match = values
-            .iter()
-            .any(|it| it.path == "authorization.no_match" && it.text.contains("auto"));
-        let has_tenant_key = values
-            .iter()
-            .any(|it| it.path.starts_with("api.keys.") && it.text.contains(r#""tenant":"#));
-        let has_verify_hostname = values.iter().any(|it| {
-            it.path.starts_with("connectors")
-                && (it.path.ends_with(".verify_hostname")
-                    || it.text.contains(r#""verify_hostname""#))
-        });
-        let has_sso = is_set("dashboard.sso")
-            || values.iter().any(|it| {
-                it.path.starts_with("dashboard.sso.")
-                    || it.path.starts_with("dashboard.users.") && it.text.contains(r#""sso":"#)
-            });
-        let has_schema_files = values.iter().any(has_schema_files);
-        let has_audit_event = values
-            .iter()
-            .any(|it| it.path.starts_with("rule_engine") && it.text.contains(AUDIT_EVENT));
-        let new_values = [
-            has_audit_event.then_some((AUDIT_EVENT, FeatureLevel::AUDIT_COPIES)),
-            has_schema_files.then_some(("files", FeatureLevel::SCHEMA_FILES)),
-            has_sso.then_some(("dashboard.sso", FeatureLevel::SINGLE_SIGN_ON)),
-            has_verify_hostname.then_some(("verify_hostname", FeatureLevel::SQL_VERIFY_HOSTNAME)),
-            has_tenant_key.then_some(("tenant", FeatureLevel::TENANT_KEYS)),
-            has_auto_overflow.then_some(("overflow = auto", FeatureLevel::AUTO_OVERFLOW)),
-            has_auto_no_match.then_some(("no_match = auto", FeatureLevel::AUTO_NO_MATCH)),
-        ];
-        let new_keys = NEW_KEYS.into_iter().filter(|(key, _)| is_set(key));
-        for (key, FeatureLevel(needed)) in new_keys.chain(new_values.into_iter().flatten()) {
-            if level < needed {
-                bail!("`{key}` needs feature level {needed}: upgrade all nodes first");
-            }
         }
         Ok(())
     }
@@ -416,7 +328,6 @@ impl Reload {
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::check_not_overridden(request, &loaded.values)?;
         self.check_feature_level(&loaded.config)?;
-        self.check_new_keys(request)?;
         Box::pin(self.check_tls_kept(request, [&*former, &*changes], &loaded)).await?;
         protection::check_confirmed(request, &self.config, &loaded.config)?;
         let data_dir = Path::new(&self.config.node.data_dir);

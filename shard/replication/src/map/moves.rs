@@ -105,7 +105,8 @@ impl PartitionMap {
         if let Some(previous) = partition.leader.replace(Leader { member, epoch }) {
             partition.revision += 1;
             self.nodes.entry(previous.member.node).and_modify(|node| {
-                if self.level >= FeatureLevel::LIVE_SINCE {
+                // A replay of level 1 records none.
+                if self.level > FeatureLevel::FIRST {
                     node.live_since.get_or_insert(node.generation);
                 }
                 node.generation = version;

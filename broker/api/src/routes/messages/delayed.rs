@@ -8,7 +8,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker_control::{BrokerHandle, FeatureLevel};
+use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use shard_engine::limits::ADMIN_ROWS_MAX;
 use shard_engine::{AdminQuery, AdminReply, DelayedId, DelayedView};
@@ -99,16 +99,11 @@ impl Selection {
 
     /// Cancels this node's messages, unless the cluster could miss some.
     async fn cancel(self, broker: &BrokerHandle) -> Result<usize, Problem> {
-        if let Some(cluster) = broker.cluster() {
-            let FeatureLevel(needed) = FeatureLevel::DELAYED_BY_TOPIC;
-            if cluster.features.level < needed {
-                let why = format!("this needs feature level {needed}: upgrade all nodes first");
-                return Err(Problem::bad_request(why));
-            }
-            if cluster.partitions.is_none_or(|it| it.unavailable > 0) {
-                let why = "partitions with delayed messages are unavailable, so repeat the request";
-                return Err(Problem::unavailable(why));
-            }
+        if let Some(cluster) = broker.cluster()
+            && cluster.partitions.is_none_or(|it| it.unavailable > 0)
+        {
+            let why = "partitions with delayed messages are unavailable, so repeat the request";
+            return Err(Problem::unavailable(why));
         }
         let select = move |message: &Message| Ok(self.contains(message));
         let count = broker.sweep_delayed(select, true).await;

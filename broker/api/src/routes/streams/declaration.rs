@@ -52,7 +52,7 @@ pub(crate) struct Stream {
     max_retry_delay: Option<String>,
     /// Queues only: `refuse_publisher` (the default) or `drop_oldest` (the default with `is_lastvalue`)
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) overflow: Option<String>,
+    overflow: Option<String>,
     /// Queues only: older dead letters are deleted; `14d` by default
     #[serde(skip_serializing_if = "Option::is_none")]
     dead_letter_ttl: Option<String>,
@@ -186,16 +186,6 @@ impl Stream {
         }
         (self.name, self.stats) = (None, None);
         merge(&mut document, json!(self));
-        // A node of the previous release does not know `auto`, and has another default.
-        if document["overflow"] == "auto" {
-            let drops = document["is_lastvalue"] == true;
-            let overflow = if drops {
-                "drop_oldest"
-            } else {
-                "refuse_publisher"
-            };
-            document["overflow"] = overflow.into();
-        }
         document
     }
 }

@@ -10,7 +10,7 @@ const RESOURCES: [&str; 5] = ["connections", "memory", "disk", "queues", "buffer
 /// One row per resource, and one that names the nodes whose usage is unknown.
 pub(super) fn panel(nodes: &[Value]) -> Panel {
     let mut rows: Vec<_> = RESOURCES.iter().filter_map(|it| row(nodes, it)).collect();
-    // Such a node is down, or older than 0.6.0.
+    // Such a node is down.
     let silent = nodes.iter().filter(|node| !node["usage"].is_array());
     let silent: Vec<_> = silent.map(|node| text(&node["node"])).collect();
     if !silent.is_empty() {

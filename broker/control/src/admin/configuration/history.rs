@@ -73,20 +73,6 @@ impl NodeHistory {
         record.apply_to(&mut state);
         write_private(&path, &serde_json::to_vec(&state)?)
     }
-
-    /// Rewrites the file if it has appended records, which 0.6.0 can't read.
-    ///
-    /// # Errors
-    ///
-    /// If the file can't be written.
-    pub fn compact(data_dir: &Path) -> io::Result<()> {
-        let path = data_dir.join(HISTORY_FILE);
-        let content = fs::read(&path).unwrap_or_default();
-        if !content.contains(&b'\n') {
-            return Ok(());
-        }
-        write_private(&path, &serde_json::to_vec(&parse(&content))?)
-    }
 }
 
 impl Record {
@@ -191,9 +177,6 @@ mod tests {
         let state = NodeHistory::read(data_dir, &weight(400)).state;
         assert_eq!(state.values_at(300), Ok(values_of(&weight(300))));
         assert!(content().contains(&b'\n'));
-        NodeHistory::compact(data_dir).expect("written");
-        assert!(serde_json::from_slice::<State>(&content()).is_ok());
-        assert_eq!(NodeHistory::read(data_dir, &weight(400)).state, state);
     }
 
     /// The sample is a stored format: keep it unchanged.

@@ -6,13 +6,11 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Router;
-use cluster_link::FeatureLevel;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::BrokerHandle;
 use super::peers::{self, Peers};
-use crate::cluster::ClusterView;
 use crate::sync::{read_locked, write_locked};
 
 const PATH: &str = "/node/access_digests";
@@ -55,8 +53,6 @@ impl BrokerHandle {
 
     /// Raises and clears the alarm, until the runtime shuts down.
     pub(crate) async fn watch_drift(self) {
-        let is_supported =
-            |view: ClusterView| view.features.level >= FeatureLevel::ACCESS_DIGESTS.0;
         let mut found = 0;
         loop {
             sleep(if found == 0 {
@@ -65,7 +61,7 @@ impl BrokerHandle {
                 RECHECK_INTERVAL
             })
             .await;
-            if self.cluster().is_some_and(is_supported) {
+            if self.cluster().is_some() {
                 let others: Vec<NodeDigests> = Peers::of(&self).ask(PATH, &(), INTERVAL).await;
                 let message = describe(&self.access_digests(), &others);
                 found = message.as_ref().map_or(0, |_| CONFIRMATIONS.min(found + 1));

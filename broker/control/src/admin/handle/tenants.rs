@@ -6,7 +6,6 @@ use std::io;
 use std::sync::Arc;
 
 use axum::Router;
-use cluster_link::FeatureLevel;
 use tokio::task::spawn_blocking;
 
 use super::BrokerHandle;
@@ -34,13 +33,6 @@ impl BrokerHandle {
     #[must_use]
     pub fn tenants(&self) -> Option<Arc<TenantStore>> {
         self.0.access.dynamic.tenants.clone()
-    }
-
-    /// The feature level that managing tenants needs, if the cluster is below it.
-    #[must_use]
-    pub fn level_needed_for_tenants(&self) -> Option<u16> {
-        let (needed, cluster) = (FeatureLevel::TENANTS.0, self.cluster()?);
-        (!cluster.has_left && cluster.features.level < needed).then_some(needed)
     }
 
     /// The usage of these tenants on all nodes, and the nodes that did not answer. Their stored totals are included.

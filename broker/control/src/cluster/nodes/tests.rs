@@ -286,18 +286,18 @@ async fn a_node_before_the_previous_release_is_disconnected_until_it_is_upgraded
         node: OTHER,
         ..nodes.identity(ShardId(0))
     };
-    // Its handshake states the same levels as that of the previous release.
+    // A handshake states no version.
     gate.check(&identity).unwrap();
     let peer = nodes.incarnation(&identity).unwrap().peer;
     while sent.try_recv().is_ok() {}
 
     let mut old = other(1, 100);
-    Arc::make_mut(&mut old.profile).tags = ["version=0.5.0".into(), "level=3".into()].into();
+    Arc::make_mut(&mut old.profile).tags = ["version=0.6.0".into(), "level=3".into()].into();
     nodes.up(&old);
     assert_eq!(counts(), (0, 1));
     assert!(matches!(sent.try_recv(), Ok((_, ClusterCommand::Down(it))) if it == peer));
     let reason = gate.until_refused(OTHER).await;
-    assert!(reason.starts_with("it runs Skein 0.5.0, and this node runs Skein 1.2.3"));
+    assert!(reason.starts_with("it runs Skein 0.6.0, and this node runs Skein 1.2.3"));
     assert_eq!(gate.check(&identity).unwrap_err().to_string(), reason);
     assert!(nodes.view().text().contains(&reason));
 

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use axum::http::{Method, StatusCode};
 use axum::{Extension, Json};
 use broker_config::value::Interval;
-use broker_control::{BrokerHandle, FeatureLevel};
+use broker_control::BrokerHandle;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use shard_engine::{
@@ -116,7 +116,7 @@ pub(super) async fn send(
     request: RequestMessage,
 ) -> Result<FollowedCommand, Problem> {
     let broker = &context.broker;
-    let (expiry, qos) = check(broker, &request)?;
+    let (expiry, qos) = check(&request)?;
     let payload = request.payload_encoding.decode(request.payload.clone())?;
     let (serial, reply) = ReplyMatcher::new(&request, &payload)?;
     let properties = reply.properties(device_mount(broker, namespace, &request.topic))?;
@@ -169,10 +169,9 @@ pub(super) async fn send(
 }
 
 /// Returns the expiry in seconds, and the quality of service.
-fn check(broker: &BrokerHandle, request: &RequestMessage) -> Result<(u32, Qos), Problem> {
+fn check(request: &RequestMessage) -> Result<(u32, Qos), Problem> {
     let expiry = parse_duration("expiry", request.expiry.as_deref().unwrap_or("1d"))?;
     let qos = parse_qos(request.qos.unwrap_or(1))?;
-    let (needed, cluster) = (FeatureLevel::COMMAND_RECEIPTS.0, broker.cluster());
     let message = if expiry.0.is_zero() || expiry > EXPIRY_MAX {
         format!("`expiry` must be positive and at most {EXPIRY_MAX}")
     } else if request.timeout.is_some() || request.wait == Some(true) {
@@ -181,8 +180,6 @@ fn check(broker: &BrokerHandle, request: &RequestMessage) -> Result<(u32, Qos), 
         "`qos` must be 1 or 2 to follow a command".to_owned()
     } else if request.response_topic.is_some() && request.correlation_field.is_none() {
         "`response_topic` needs `correlation_field` here, to tell the reply from those to other commands".to_owned()
-    } else if cluster.is_some_and(|it| it.features.level < needed) {
-        format!("`expiry` and `wait: false` need feature level {needed}: upgrade all nodes first")
     } else {
         return Ok((expiry_s(expiry.0), qos));
     };

@@ -10,9 +10,6 @@ use wire_message::{Expiry, Instant, Message, MessageRef, Provenance, PublisherId
 use super::{Replicator, TopicReplica, slice_of};
 use crate::retained::{Excess, hold_retained};
 
-/// The expiry that a stored or replicated tombstone states. This version ignores it, and 0.6.0 needs one.
-const TOMBSTONE_LIFE: Duration = Duration::from_hours(10 * 365 * 24);
-
 /// When a message that exceeded a limit of this node is looked at again.
 const REFUSAL_LIFE: Duration = Duration::from_mins(10);
 
@@ -23,7 +20,7 @@ impl Replicator<'_> {
         let position = self.replicas.position_of(message.topic());
         self.replicas.unpushed.insert(position);
         let message = if message.payload().is_empty() {
-            tombstone(message.topic(), TOMBSTONE_LIFE, self.now)
+            tombstone(message.topic(), Expiry::NEVER, self.now)
         } else {
             Arc::clone(message)
         };
@@ -37,7 +34,7 @@ impl Replicator<'_> {
         let known = self.replicas.entries.get(&position);
         let known = known.filter(|known| known.message.topic() == topic);
         match known.map(|known| expired(known.stamp)) {
-            Some(stamp) => self.store(position, tombstone(topic, TOMBSTONE_LIFE, self.now), stamp),
+            Some(stamp) => self.store(position, tombstone(topic, Expiry::NEVER, self.now), stamp),
             None => self.drop_stored(topic),
         }
     }
@@ -62,7 +59,7 @@ impl Replicator<'_> {
             self.retained.clear(topic);
             let is_removal = remote.payload.is_empty();
             let stamp = if is_removal { stamp } else { expired(stamp) };
-            self.store(position, tombstone(topic, TOMBSTONE_LIFE, self.now), stamp);
+            self.store(position, tombstone(topic, Expiry::NEVER, self.now), stamp);
             if !self.replicas.entries.contains_key(&position) {
                 // The other node remembers more removals than this one can.
                 self.replicas.anti_entropy.pause_tombstones(self.now);
@@ -94,7 +91,7 @@ impl Replicator<'_> {
         let position = self.replicas.position_of(message.topic());
         let is_tombstone = message.payload().is_empty();
         if !is_tombstone && message.expiry().is_past(self.now) {
-            let tombstone = tombstone(message.topic(), TOMBSTONE_LIFE, self.now);
+            let tombstone = tombstone(message.topic(), Expiry::NEVER, self.now);
             return self.store(position, tombstone, expired(stamp));
         }
         if !is_tombstone && self.retained.set(Arc::clone(&message)).is_err() {
@@ -133,9 +130,10 @@ impl Replicator<'_> {
         if excess == Excess::Full {
             self.replicas.anti_entropy.pause_messages(self.now);
         }
+        let expiry = Expiry::at(self.now + REFUSAL_LIFE);
         let replica = TopicReplica {
             is_refused: true,
-            ..TopicReplica::new(stamp, tombstone(topic, REFUSAL_LIFE, self.now))
+            ..TopicReplica::new(stamp, tombstone(topic, expiry, self.now))
         };
         self.replicas.put(position, replica);
         if self.replicas.tombstones.len() > self.replicas.tombstones_max() {
@@ -171,14 +169,14 @@ const fn expired(stamp: LwwTimestamp) -> LwwTimestamp {
     }
 }
 
-fn tombstone(topic: TopicRef<'_>, life: Duration, now: Instant) -> Arc<Message> {
+fn tombstone(topic: TopicRef<'_>, expiry: Expiry, now: Instant) -> Arc<Message> {
     let message = MessageRef {
         topic,
         payload: &[],
         properties: &[],
         qos: Qos::AtMostOnce,
         retain: true,
-        expiry: Expiry::at(now + life),
+        expiry,
         received_at: now,
         publisher: PublisherId::BROKER,
         provenance: Provenance::NONE,
