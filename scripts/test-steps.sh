@@ -216,7 +216,7 @@ has_memory_filesystem() {
         [ "$(df --output=avail -k /dev/shm | tail -n 1)" -ge $((8 << 20)) ]
 }
 
-# The markers are set in $E2E/tiers.py.
+# $E2E/pytest.ini describes the markers.
 pytest() {
     NODE_PATH=$TOOLS/javascript/node_modules PATH=$TOOLS/python/bin:$PATH WASM_TOOLCHAIN=$TOOLS/rust-wasm/bin \
         "$PYTHON" -m pytest -ra --durations 10 "$@"

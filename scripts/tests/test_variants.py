@@ -12,6 +12,8 @@ E2E = ROOT / "broker/server/tests/e2e"
 TESTS = """
 import pytest
 
+pytestmark = pytest.mark.storage
+
 @pytest.mark.parametrize("version", [3, 4, 5])
 def test_first(version): pass
 

@@ -8,7 +8,6 @@ import pytest
 import divergences
 import machine
 import replicated
-import tiers
 from broker import MOSQUITTO_KEYS, Broker, differential
 import wire
 
@@ -37,7 +36,7 @@ def pytest_collection_modifyitems(items):
 
 
 def pytest_runtest_setup(item):
-    is_stable = tiers.name_of(item).startswith(tiers.STABLE_CLUSTERS)
+    is_stable = item.get_closest_marker("stable_cluster")
     replicated.defaults = {"cluster.failover_timeout": replicated.LONG_FAILOVER_TIMEOUT} if is_stable else {}
 
 

@@ -126,6 +126,7 @@ def test_nothing_is_left_of_those_who_went(broker):
     assert resident(broker) - memory < 4 * MB
 
 
+@pytest.mark.variant
 @pytest.mark.config(
     # The readers take their turns, so the last one reads nothing for as long as the others need.
     {"mqtt.max_packet_size": "17MB", "mqtt.max_mqueue_bytes": "64MB", "listeners.tcp.default.tcp_options.send_timeout": "5m"}
@@ -145,6 +146,7 @@ def test_a_large_message_to_many_is_kept_once(broker):
         assert reader.message(30).payload == payload
 
 
+@pytest.mark.variant
 @pytest.mark.skein
 def test_retained_to_one_who_does_not_acknowledge(broker):
     """The window paces them; what waits is not copied into a queue and nothing is dropped."""

@@ -19,7 +19,7 @@ from broker import HOST, free_port, until
 from raw import DEADLINE, RawClient
 from test_api import api, run
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, BANNED, ADMINISTRATIVE_ACTION, MAXIMUM_CONNECT_TIME = 0x86, 0x87, 0x8A, 0x98, 0xA0
 PACKET_ID_NOT_FOUND, QUOTA_EXCEEDED, CONNECTION_RATE_EXCEEDED = 0x92, 0x97, 0x9F
 ALWAYS_HASH = {"authentication_settings.password_cache": False, "authentication_settings.threads": 1}
@@ -66,6 +66,7 @@ def from_afar(start, settings=None):
     return dial
 
 
+@pytest.mark.core_case("v5")
 def test_out_of_the_box_only_this_machine_may_connect(start, version):
     dial = from_afar(start)
     refused = {wire.V31: 5, wire.V311: 5, wire.V5: NOT_AUTHORIZED}[version]
@@ -123,6 +124,7 @@ def test_a_user_made_by_the_command_line_connects_with_mosquitto_pub(start, idle
         assert any(words in told for words in ("refused", "not auth", "bad user name")), refused.stderr
 
 
+@pytest.mark.core_case("v5")
 def test_reasons_as_clients_know_them(start, tmp_path, version):
     files = Files(start, tmp_path)
     five = version == wire.V5
@@ -201,6 +203,7 @@ def test_denials_are_told_with_their_reasons(start, tmp_path):
     assert f"denied publish secret: {files.rules} line 3" in run(files.broker, "audit")
 
 
+@pytest.mark.core_case("2")
 @pytest.mark.parametrize("shards", [1, 2])
 def test_new_rules_hold_for_clients_that_are_there(start, tmp_path, shards):
     files = Files(start, tmp_path, "allow all\n", **{"node.shards": shards})
@@ -232,6 +235,7 @@ def test_rules_can_be_for_all_listeners_of_a_zone(start, tmp_path):
     assert codes[0] == NOT_AUTHORIZED != codes[1]
 
 
+@pytest.mark.core
 def test_bans_hold_for_clients_that_are_there(start, tmp_path):
     files = Files(start, tmp_path)
     alice, bob = files.client("alice", "a"), files.client("bob", "b")
@@ -342,6 +346,7 @@ def test_checks_refuse_clients_that_need_not_prove_anything(start):
     until(lambda: "`cinfo` refuses it" in broker.get("/api/v5/audit?kind=denial"), "the denial names the check")
 
 
+@pytest.mark.timing
 def test_who_waits_for_a_password_keeps_nobody_else_waiting(start, idle, tmp_path):
     made = subprocess.run([idle.command()[0], "users", "hash", "alice"], input="right", capture_output=True, text=True, check=True)
     (tmp_path / "users").write_text(made.stdout + "bob:$plain$builder\n")
@@ -362,6 +367,7 @@ def test_who_waits_for_a_password_keeps_nobody_else_waiting(start, idle, tmp_pat
         assert client.expect(wire.CONNACK, 60).code == 0
 
 
+@pytest.mark.variant
 def test_a_client_that_is_not_checked_in_time_is_told_to_come_again(start, idle, tmp_path, timed):
     made = subprocess.run([idle.command()[0], "users", "hash", "alice"], input="right", capture_output=True, text=True, check=True)
     (tmp_path / "users").write_text(made.stdout)

@@ -15,7 +15,7 @@ from raw import Timeout
 from replicated import PERSISTENT
 from streams import declare, fill, numbers, subscriber
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 NOT_AUTHORIZED = 0x87
 LOSS = "messages_dropped|log_throttled|discarded"
 ALLOW_ALL = "allow all"
@@ -78,6 +78,7 @@ class Sensor:
         return code[0]
 
 
+@pytest.mark.core
 def test_streams_queues_and_groups_lose_nothing_to_a_denied_reader(start):
     broker = start(sources(ALLOW_ALL) | {"node.shards": 2})
     declare(broker)
@@ -97,6 +98,7 @@ def test_streams_queues_and_groups_lose_nothing_to_a_denied_reader(start):
     receive_again(broker.client(), "t/0", member)
 
 
+@pytest.mark.stable_cluster
 def test_a_denial_is_undone_in_a_cluster(start, tmp_path, idle):
     nodes = replicated.form(start, tmp_path, idle, sources(ALLOW_ALL))
     for node in nodes:
@@ -123,6 +125,7 @@ def test_a_denial_is_undone_in_a_cluster(start, tmp_path, idle):
     until(lambda: device.message().payload == b"shared", "it is a member again")
 
 
+@pytest.mark.cluster
 def test_another_account_gets_no_session_on_any_node_or_after_a_failover(start, tmp_path, idle):
     nodes = replicated.form(start, tmp_path, idle, accounts(tmp_path))
     name = replicated.store_session(nodes[0], "meter", ("commands", 1), **ALICE)

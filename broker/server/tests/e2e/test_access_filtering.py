@@ -14,7 +14,7 @@ from streams import declare
 from test_access import NOT_AUTHORIZED, Files
 from test_api import run
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 MODE = "authorization.filter_subscriptions"
 RULES = "deny user alice subscribe t/private/#\nallow all publish\nallow all subscribe t/#\n"
 INLINE = {"type": "file", "rules": RULES.replace("user alice", "all")}
@@ -91,6 +91,7 @@ def test_denied_messages_take_no_room_in_an_offline_queue(start, tmp_path):
     expect_allowed(files.client("alice", "reader", **PERSISTENT), 5)
 
 
+@pytest.mark.core
 def test_a_queue_is_filtered_after_a_crash(files):
     files.client("alice", "reader", **PERSISTENT).subscribe(("t/#", 1))
     files.broker.kill()
@@ -184,6 +185,8 @@ def test_a_subscription_that_needs_a_backend_is_refused(start, request):
     expect_allowed(reader, 2)
 
 
+@pytest.mark.variant
+@pytest.mark.cluster
 def test_filtering_holds_through_another_node_and_a_failover(start, tmp_path, idle):
     nodes = replicated.form(start, tmp_path, idle, {MODE: "exceptions", "authorization.sources": [INLINE]})
     name = replicated.client_led_by(nodes, nodes[2])

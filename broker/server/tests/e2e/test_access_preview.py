@@ -12,7 +12,7 @@ from test_queues import wait_for_alarm
 from test_secrets import make_key
 from transports import certificates
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 
 SOURCES = "/authorization/sources"
 BUILT_IN, HTTP = "password_based:built_in_database", "password_based:http"

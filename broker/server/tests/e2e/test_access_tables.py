@@ -17,7 +17,7 @@ from test_gateway_mqtt_sn import PREDEFINED, Device
 from test_tenant_isolation import of, recipe
 from wire import AUTH, Will
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 ACL = "/authorization/sources/built_in_database"
 # Only deny rules are used, so a client that lacks its rules is allowed too much.
 SETTINGS = {"authorization.sources": [{"type": "built_in_database"}], "authorization.no_match": "allow"}
@@ -187,6 +187,7 @@ def test_many_bans_are_imported_and_listed_in_pages(broker, tmp_path):
     assert ok(broker, "GET", "/banned?who=d00007")["meta"]["count"] == 1
 
 
+@pytest.mark.stable_cluster
 def test_in_a_cluster(start, tmp_path, idle):
     nodes = replicated.form(start, tmp_path, idle, SETTINGS)
     name = replicated.client_led_by(nodes, nodes[2])

@@ -10,7 +10,7 @@ import pytest
 from broker import HOST, until
 from test_api import api, run
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 
 PASSWORD = "correct horse"
 
@@ -60,6 +60,7 @@ def restart(broker):
     broker.start()
 
 
+@pytest.mark.core
 def test_the_printed_link_creates_the_first_administrator_once(broker):
     assert call(broker, None, "GET", "/setup") == (200, {"required": True})
     assert login(broker, "admin", "public") == 401
@@ -139,6 +140,7 @@ def test_a_user_of_the_file_logs_in_until_it_is_deleted(broker):
     assert login(broker, "ada") == 401
 
 
+@pytest.mark.core
 def test_api_keys_are_created_limited_and_deleted(broker):
     wanted = {"name": "ops", "scopes": ["system"], "expired": False}
     made = api(broker, "POST", "/api_key", wanted)[1]
@@ -188,6 +190,7 @@ def test_no_hash_or_secret_is_shown(broker):
         assert hidden not in shown
 
 
+@pytest.mark.core
 def test_the_dashboard_is_served_without_a_key_beside_the_api(start):
     broker, browser = start(), {"Accept": "text/html", "Accept-Encoding": "gzip"}
     status, headers, page = request(broker, "GET", "/")

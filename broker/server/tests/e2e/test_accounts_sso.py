@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from bridges import call, ok
 from broker import HOST
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 ADMINISTRATOR, VIEWER = ["skein-administrator"], ["skein-viewer"]
 LOCAL_USER = {"username": "admin", "password": "correct horse"}
 
@@ -90,6 +90,7 @@ def role_of(broker, token):
     return call(broker, "GET", "/current_user", headers={"Authorization": f"Bearer {token}"})[1].get("role")
 
 
+@pytest.mark.core
 def test_a_token_has_the_role_of_the_last_login_and_survives_a_restart(broker, provider):
     viewer = log_in(broker, provider, VIEWER, subject="namesake")
     first, second = (log_in(broker, provider, VIEWER + ADMINISTRATOR) for _ in range(2))

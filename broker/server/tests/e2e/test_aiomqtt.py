@@ -79,6 +79,7 @@ def expiry(seconds):
     return properties
 
 
+@pytest.mark.variant
 def test_50_clients_talk_to_each_other(broker, version):
     async def one(number, arrived, all_there):
         async with client(broker, f"c{number}", version) as mine:

@@ -17,7 +17,7 @@ from test_cluster_management import settle
 from test_replication import crash
 from test_secrets import make_key
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 WEBHOOKS = "/alarms/webhooks"
 TOKEN = "hush0123456789"
@@ -83,6 +83,7 @@ def signature(key, text):
     return base64.b64encode(hmac.digest(key.encode(), text.encode(), "sha256")).decode()
 
 
+@pytest.mark.core
 def test_each_preset_has_its_format_signature_and_errors(broker, chat):
     errors = {
         "generic": (302, "moved"),
@@ -209,6 +210,8 @@ def test_a_viewer_sees_no_path_of_an_http_action(broker, chat):
         assert status == 200 and TOKEN not in str(shown), path
 
 
+@pytest.mark.variant
+@pytest.mark.cluster
 def test_a_node_without_a_majority_tells_its_webhook_and_its_rules(start, tmp_path, idle, chat):
     nodes = form(start, tmp_path, idle)
     settle(*nodes)

@@ -18,7 +18,7 @@ import transports
 import wire
 from broker import HOST, binary, until
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 
 def api(broker, method, path, body=None, key=None):
@@ -37,6 +37,7 @@ def run(broker, *arguments):
     return ran.stdout
 
 
+@pytest.mark.core
 @pytest.mark.config({"node.shards": 2})
 def test_clients_are_listed_shown_and_ended(broker):
     names = [f"device/{number}" for number in range(20)]
@@ -62,6 +63,7 @@ def test_clients_are_listed_shown_and_ended(broker):
     assert api(broker, "GET", "/stats?aggregate=true")[1]["sessions.count"] == 18
 
 
+@pytest.mark.core
 @pytest.mark.config({"node.shards": 2})
 def test_messages_are_published(broker):
     client = broker.client("c")

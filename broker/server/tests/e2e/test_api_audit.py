@@ -10,7 +10,7 @@ from bridges import call, ok
 from broker import HOST, until
 from replicated import form, lose
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 PASSWORD = "correct horse"
 MESSAGE = {"topic": "lock/commands", "payload": "open sesame"}
@@ -27,6 +27,7 @@ def recorded(broker, kind, count):
     return [(it["source"], it["http_request"][7:], it.get("names"), it["http_status_code"]) for it in rows]
 
 
+@pytest.mark.core
 @pytest.mark.config({"authentication": [{"backend": "built_in_database"}]})
 def test_logins_messages_and_exports_are_recorded_without_their_contents(broker):
     ok(broker, "POST", "/users", {"username": "ada", "password": PASSWORD})
@@ -76,6 +77,7 @@ def test_a_rule_archives_entries(broker):
     assert [json.loads(archive.message().payload)] == entries(broker, "kind=publish")
 
 
+@pytest.mark.cluster
 def test_in_a_cluster_every_node_has_the_entries_of_a_lost_one(start, tmp_path, idle):
     first, absent, lost = nodes = form(start, tmp_path, idle)
     until(lambda: ok(lost, "GET", "/cluster")["features"]["level"] >= 4, "the feature level has risen")

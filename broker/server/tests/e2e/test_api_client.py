@@ -10,7 +10,7 @@ import pytest
 
 from broker import HOST
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 
 def run(folder, module, *arguments):

@@ -11,7 +11,7 @@ from broker import until
 from test_api import api, run
 from test_cluster import form
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, SERVER_UNAVAILABLE, SERVER_BUSY = 0x86, 0x87, 0x88, 0x89
 SESSION_TAKEN_OVER = 0x8E
 CONNECTION_RATE_EXCEEDED, MAXIMUM_CONNECT_TIME = 0x9F, 0xA0
@@ -78,6 +78,7 @@ def test_who_a_client_is_and_what_comes_with_it(start, http, tmp_path):
     broker.client("d", user="soon", password=b"soon").expect_disconnect(MAXIMUM_CONNECT_TIME)
 
 
+@pytest.mark.core
 def test_names_that_would_be_more_than_names(start, http):
     server = http(by_password)
     asks = {"url": server.url("/a/${username}"), "method": "get", "body": {"username": "${username}", "password": "${password}"}}
@@ -206,6 +207,7 @@ def test_an_answer_that_makes_no_sense_is_no_denial_that_disconnects(start, http
     assert [client.publish("t", b"x", 1).code for _ in range(2)] == [0x83] * 2
 
 
+@pytest.mark.core
 def test_what_is_known_of_one_client_can_be_forgotten(start, http):
     allowed = {"a", "pay"}
     server = http(lambda fields: {"result": "allow" if fields["topic"] in allowed else "deny"})
@@ -225,6 +227,7 @@ def test_what_is_known_of_one_client_can_be_forgotten(start, http):
     assert clients[1].publish("a", b"", 1).code == NOT_AUTHORIZED
 
 
+@pytest.mark.stable_cluster
 def test_all_nodes_forget_what_was_said(start, tmp_path, idle, http):
     allowed = {"a"}
     server = http(lambda fields: {"result": "allow" if fields["topic"] in allowed else "deny"})

@@ -16,7 +16,7 @@ from test_managed import USERS, add
 from test_persistence import again, end
 from test_session import kept
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 MESSAGES = [b"marker-%04d-" % number for number in range(300)]
 
 
@@ -50,6 +50,7 @@ def assert_messages(broker):
     assert reader.message().payload == b"x"
 
 
+@pytest.mark.core
 def test_a_checkpoint_holds_all_state(source, start):
     run(source, "data", "checkpoint", "c")
     copy = start(ACCESS | {"node.data_dir": str(source.folder / "data/checkpoints/c")})
@@ -59,6 +60,7 @@ def test_a_checkpoint_holds_all_state(source, start):
     assert "unconfirmed copy" in run(copy, "status")
 
 
+@pytest.mark.core
 def test_an_archive_holds_all_state_and_merges_it(source, start):
     name = json.loads(run(source, "data", "backup", "make", "--json"))["filename"]
     target = start(ACCESS)
@@ -131,6 +133,8 @@ def test_settings_of_an_archive_that_would_prevent_a_start_are_left_out(broker):
     assert "acl" in logged(broker, "settings_not_restored")
 
 
+@pytest.mark.variant
+@pytest.mark.cluster
 @pytest.mark.parametrize("is_wiped", [False, True])
 def test_an_archive_of_a_single_broker_restores_into_a_node(source, start, tmp_path, idle, is_wiped):
     state, archive = known(source), str(tmp_path / "single.skein")

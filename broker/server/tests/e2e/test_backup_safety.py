@@ -11,7 +11,7 @@ from bridges import action, alarms, await_status, call, connector, ok, rule, sou
 from broker import HOST, free_port, until
 from replicated import PEER_WARNINGS, connected, form, start_all, status, wait_until_settled
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 
 AUTHENTICATOR = "/authentication/password_based:built_in_database"
 SOURCE = "/authorization/sources/built_in_database"
@@ -155,6 +155,7 @@ def test_a_copy_reaches_no_outside_system_until_it_is_confirmed(start, idle, off
     assert "unconfirmed" not in skein(copy, "status")
 
 
+@pytest.mark.cluster
 def test_copies_form_a_cluster_of_their_own_and_one_command_confirms_them(start, tmp_path, idle, office):
     nodes = form(start, tmp_path, idle, shards=(1, 1, 1))
     forward_wills(nodes[0], office)

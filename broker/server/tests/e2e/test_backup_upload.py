@@ -12,7 +12,7 @@ from bridges import ok
 from broker import HOST
 from test_persistence import again
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 HEADER_BYTES = 36
 CLAIMED_BYTES = 128 << 20
 

@@ -9,7 +9,7 @@ import wire
 from broker import HOST, free_port, until
 from raw import RawClient
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 
 @pytest.fixture(params=["default", "mqttv31", "mqttv50"])

@@ -11,7 +11,7 @@ from test_bridge_dead_letters import publish
 from test_bridge_http import ACTION, bridge
 from test_persistence import again, end
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 target = test_bridge_http.target
 
 ALARM = "store_damaged/records"
@@ -109,6 +109,7 @@ def test_a_damaged_position_does_not_hide_later_entries(broker, target):
     await_quarantine(broker, 1)
 
 
+@pytest.mark.cluster
 def test_a_leader_quarantines_an_imported_entry_that_it_cannot_decode(start, tmp_path, idle, target):
     nodes = form(start, tmp_path, idle)
 

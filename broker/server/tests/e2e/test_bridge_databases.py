@@ -24,7 +24,7 @@ from databases import SECRET
 from kafka import Kafka
 from targets import HOSTILE, Bridge, example, one_batch, trust
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 
 class Database:

@@ -14,7 +14,7 @@ from test_bridge_http import ACTION, SELECT, bridge
 from test_persistence import again
 from test_queues import wait_for_alarm
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 target = test_bridge_http.target
 
 LETTERS = f"{ACTION}/dead_letters"
@@ -40,6 +40,7 @@ def payloads(broker):
     return [json.loads(line)["output"]["payload"] for line in lines]
 
 
+@pytest.mark.core
 def test_rejected_messages_survive_a_restart_and_are_replayed(broker, target):
     reject_bad(broker, target)
     publish(broker, b"bad1", b"good", b"bad\xff", b"bad3")
@@ -101,6 +102,7 @@ def test_a_target_that_rejects_everything_loses_nothing_and_raises_an_alarm(brok
     await_status(broker, ACTION)
 
 
+@pytest.mark.variant
 def test_a_message_that_keeps_failing_while_others_succeed_is_rejected(broker, target):
     reject_bad(broker, target, {"reject_after": "300ms"})
     target.status = lambda request: 503 if request.body == b"bad" else 200
@@ -110,6 +112,7 @@ def test_a_message_that_keeps_failing_while_others_succeed_is_rejected(broker, t
     assert (target.bodies(10), payloads(broker)) == (good, ["bad"])
 
 
+@pytest.mark.variant
 def test_a_failing_client_holds_up_no_other_and_its_backlog_survives_a_restart(broker, target):
     reject_bad(broker, target, {"inflight_window": 1, "reject_after": "infinity"})
     target.status = lambda request: 500 if request.body.startswith(b"bad") else 200
@@ -127,6 +130,7 @@ def test_a_failing_client_holds_up_no_other_and_its_backlog_survives_a_restart(b
     assert target.bodies(24) == [b"good"] * 12 + bad
 
 
+@pytest.mark.variant
 def test_a_window_full_of_rejected_messages_does_not_stop_the_action(broker, target):
     reject_bad(broker, target)
     publish(broker, *[b"bad" + b"x" * 900_000] * 12, b"good")
@@ -201,6 +205,7 @@ def test_a_viewer_lists_but_neither_reads_nor_changes_messages(broker, target):
     assert [api(broker, method, LETTERS + path, key=key)[0] for method, path in requests] == [200, 403, 403, 403]
 
 
+@pytest.mark.variant
 def test_a_replay_leaves_room_for_new_messages(broker, target):
     reject_bad(broker, target)
     publish(broker, *[f"bad{number:1000}" for number in range(10)], "good")

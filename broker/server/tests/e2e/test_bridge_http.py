@@ -14,7 +14,7 @@ import transports
 from bridges import QUICK, action, alarms, await_metrics, await_status, call, connector, ok, rule
 from broker import HOST, Broker, free_port, until
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 ACTION = "/actions/http:a"
 SELECT = 'SELECT clientid, topic, payload FROM "t/#"'
@@ -98,6 +98,7 @@ def bridge(broker, target, body="${payload}", options=None, **more):
     rule(broker, SELECT, "http:a")
 
 
+@pytest.mark.core
 def test_a_request_over_tls_has_the_rendered_path_headers_and_body(broker, target, tmp_path):
     target.start(tls=True)
     (tmp_path / "token").write_text("Bearer s3cret\n")
@@ -145,6 +146,7 @@ def test_nothing_is_lost_or_reordered_by_an_outage_and_kills(broker, target):
         assert [int(number) for sender, number in first_arrivals if sender == name] == list(range(count))
 
 
+@pytest.mark.variant
 def test_a_retried_request_is_one_success(broker, target):
     statuses = iter([401, 408, 429, 500, 502, 503, 504, 200])
     target.status = lambda _: next(statuses)
@@ -360,6 +362,7 @@ def test_a_batch_survives_a_hang_a_size_limit_and_one_invalid_message(broker: Br
     assert list(first_arrivals) == [number for number in range(40) if number != 17]
 
 
+@pytest.mark.variant
 def test_a_connection_is_reused_only_after_a_complete_response(broker: Broker, target: Target) -> None:
     chunked = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n"
     # Each response, whether the server then closes the connection, and the number of that connection.

@@ -12,7 +12,7 @@ from databases import SECRET
 from kafka import REFUSAL, Kafka, Relay
 from targets import Bridge, example, one_batch, trust
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 METERS = [f"meter-{number}" for number in range(12)]
 COMPACTED = {"cleanup.policy": "compact"}
@@ -162,6 +162,8 @@ def test_a_refused_record_costs_few_requests_and_no_duplicates(cluster, start):
     assert temps(kafka) == {"c1": [it for it in range(1900) if it != 950]}
 
 
+@pytest.mark.slow
+@pytest.mark.serial
 def test_a_partition_without_enough_replicas_delays_only_its_own_clients(cluster, start, at_most):
     kafka = cluster(3)
     kafka.create("readings", 3, {"min.insync.replicas": "2"}, replicas=[[1, 3], [1, 2], [2, 1]])
@@ -186,6 +188,7 @@ def test_a_partition_without_enough_replicas_delays_only_its_own_clients(cluster
     assert temps(kafka) == {meter: list(range(rounds)) for meter in METERS}
 
 
+@pytest.mark.serial
 @pytest.mark.slow
 def test_the_loss_of_one_of_three_servers_loses_nothing(cluster, start):
     kafka = cluster(3)

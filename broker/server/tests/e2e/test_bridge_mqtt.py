@@ -11,7 +11,7 @@ from broker import HOST, free_port
 from databases import SECRET, Server
 from raw import RawClient
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 ACTION, SOURCE = "/actions/mqtt:a", "/sources/mqtt:s"
 LOGIN = {"username": "skein", "password": SECRET}
@@ -81,6 +81,7 @@ def test_messages_cross_to_and_from_mosquitto(broker, mosquitto, protocol, tls):
     cross(broker, mosquitto.client())
 
 
+@pytest.mark.core_case("ws")
 @pytest.mark.parametrize("scheme", ["ws", "wss", "quic"])
 def test_messages_cross_to_and_from_another_skein(start, scheme):
     port = free_port()
@@ -90,6 +91,7 @@ def test_messages_cross_to_and_from_another_skein(start, scheme):
     cross(broker, remote.client("remote"))
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize(("kind", "accepted"), [("ssl", "x-amzn-mqtt-ca"), ("quic", "x-amzn-mqtt-ca"), ("ssl", "*")])
 def test_a_bridge_offers_its_alpn_protocol_and_lowers_its_qos(start, kind, accepted):
     port = free_port()
@@ -107,6 +109,7 @@ def test_a_bridge_offers_its_alpn_protocol_and_lowers_its_qos(start, kind, accep
     assert remote.message().qos == 1
 
 
+@pytest.mark.variant
 def test_properties_and_columns_cross(broker, mosquitto):
     server = f"{HOST}:{mosquitto.port}"
     connector(broker, "mqtt", {"server": server, "proto_ver": "v5"} | LOGIN)
@@ -124,6 +127,7 @@ def test_properties_and_columns_cross(broker, mosquitto):
     assert columns == {"topic": "there", "qos": 1, "retain": False, "server": server, "payload": "x"}
 
 
+@pytest.mark.variant
 def test_a_wrong_password_is_a_status_and_messages_wait_for_the_right_one(broker, mosquitto):
     settings = {"server": f"{HOST}:{mosquitto.port}"} | LOGIN
     wrong = settings | {"password": "wrong"}

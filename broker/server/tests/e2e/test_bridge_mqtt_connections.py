@@ -12,7 +12,7 @@ import wire
 from bridges import QUICK, action, await_metrics, await_status, connector, ok, rule
 from broker import HOST, Broker, until
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 ACTION = "/actions/mqtt:a"
 

@@ -11,7 +11,7 @@ from bridges import action, await_metrics, await_status, connector, ok, republis
 from broker import HOST, until
 from replicated import PERSISTENT, connect, form, store_session, wait_until_replicated
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 SOURCE = "/sources/mqtt:s"
 
@@ -72,6 +72,7 @@ def test_a_session_under_the_node_name_is_drained_first_and_ended(start):
     assert site.client("device", **PERSISTENT).payloads(40) == payloads
 
 
+@pytest.mark.cluster
 def test_a_cluster_receives_each_message_once_also_after_its_subscriber_fails(start, tmp_path, idle):
     hub, nodes = start(), form(start, tmp_path, idle, shards=(1, 1, 1))
     for node in nodes:

@@ -11,7 +11,7 @@ from databases import SECRET
 from targets import Bridge, example
 from test_redis_topologies import Node
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 USER = f'user skein on ">{SECRET}" ~* &* +@all'
 
 
@@ -143,6 +143,7 @@ def test_a_timeout_repeats_no_command_of_another_action(servers, start):
     assert bridge.state(more="/metrics")["metrics"]["retried"] == 0
 
 
+@pytest.mark.variant
 def test_an_action_leaves_a_writable_master_before_the_next_health_check(servers, start):
     first, second = servers(Node(USER)), servers(Node(USER))
     sentinel = servers(Node(f"sentinel monitor main {HOST} {first.port} 1", sentinel=True))
@@ -154,6 +155,7 @@ def test_an_action_leaves_a_writable_master_before_the_next_health_check(servers
     until(lambda: bridge.publish([1]) or second.tell("XLEN", "readings") != "0", "the new master is used", 30, 0.1)
 
 
+@pytest.mark.variant
 def test_min_replicas_holds_messages_until_there_is_a_replica(servers, start):
     master = servers(Node(USER))
     connector = {"parameters.server": f"{HOST}:{master.port}", "parameters.password": SECRET}
@@ -166,6 +168,7 @@ def test_min_replicas_holds_messages_until_there_is_a_replica(servers, start):
     assert replica.tell("XLEN", "readings") != "0"
 
 
+@pytest.mark.variant
 def test_readonly_leads_to_a_new_connection(servers, start):
     redis = servers(Node(USER))
     connector = {"parameters.server": f"{HOST}:{redis.port}", "parameters.password": SECRET}

@@ -12,7 +12,7 @@ from broker import HOST
 from databases import SECRET
 from targets import HOSTILE, Bridge, Minio, example
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 NUMBERS = itertools.count()
 
 

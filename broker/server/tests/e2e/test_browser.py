@@ -21,7 +21,7 @@ PAGE = Path(__file__).parent.parent / "browser"
 NAMES = ["chromium", "chromium-browser", "google-chrome", "chrome"]
 # A browser takes its time to start on a machine that is busy.
 DEADLINE = 60
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 
 class Site(http.server.ThreadingHTTPServer):

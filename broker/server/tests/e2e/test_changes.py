@@ -11,7 +11,7 @@ from broker import HOST, Broker, free_port, until
 from raw import Closed, RawClient
 from test_api import api, run
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 LIMIT = "listeners.tcp.default.max_connections"
 
 
@@ -21,6 +21,7 @@ def value(broker, key):
     return found["value"], found["origin"]["kind"]
 
 
+@pytest.mark.core
 @pytest.mark.config({LIMIT: 100})
 def test_a_limit_changes_at_once_and_stays(broker):
     broker.expect_log("config_overridden")

@@ -12,7 +12,7 @@ from broker import HOST, free_port, until
 from plugins import running
 from replicated import form
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 BUILT_IN = {
     "authentication": [{"backend": "built_in_database"}],
@@ -110,6 +110,7 @@ def conditional_writes(document):
                 assert method != "put" or "get" not in operations or route == "/mqtt/topic_metrics", route
 
 
+@pytest.mark.stable_cluster
 def test_every_editable_resource_has_one_tag_and_refuses_a_stale_write(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, BUILT_IN | {"tenants.attribute": "tenant", "tenants.isolate": True})
     for node in nodes:
@@ -147,6 +148,7 @@ def test_every_editable_resource_has_one_tag_and_refuses_a_stale_write(start, tm
     assert exchange(nodes[0], "POST", f"{RULES}/all", acl("a"), headers)[0] == 204
 
 
+@pytest.mark.stable_cluster
 def test_a_change_that_ends_access_control_needs_confirmation_on_any_node(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle)
     first, second, third = nodes
@@ -186,6 +188,7 @@ def test_a_change_that_ends_access_control_needs_confirmation_on_any_node(start,
     until(lambda: audited() == [["version:0"], ["version:0", "dry_run"]], "the audit log tells the dry run")
 
 
+@pytest.mark.core
 def test_the_check_agrees_with_what_clients_get(start):
     rewrite = [{"action": "all", "source_topic": "old/#", "re": "^old/(.+)$", "dest_topic": "new/$1"}]
     mount = {"listeners.tcp.default.mountpoint": "site/", "authorization.include_mountpoint": True}

@@ -15,7 +15,7 @@ from replicated import client_led_by, collect, connect, connected, form, store_s
 from test_api import api
 import wire
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 
 NODES = 3
 
@@ -51,6 +51,7 @@ def reach(publisher, subscriber, topic, qos=1):
         pass
 
 
+@pytest.mark.stable_cluster
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_everybody_reaches_everybody(nodes, qos):
     receivers = [broker.client(f"r{number}") for number, broker in enumerate(nodes)]
@@ -72,6 +73,8 @@ def test_everybody_reaches_everybody(nodes, qos):
         receiver.quiet()
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 @pytest.mark.parametrize("qos", [0, 1])
 def test_order_of_one_publisher(nodes, qos):
     subscribers = [broker.client(f"s{number}") for number, broker in enumerate(nodes)]
@@ -87,6 +90,8 @@ def test_order_of_one_publisher(nodes, qos):
         assert subscriber.payloads(1000) == [str(number).encode() for number in range(1000)]
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_where_a_topic_is_wanted(nodes):
     for number, filters in enumerate((["all/+"], ["all/+", "one"], ["all/+", "$share/g/some"])):
         nodes[number].client(f"c{number}").subscribe(*((each, 1) for each in filters))
@@ -100,6 +105,7 @@ def test_where_a_topic_is_wanted(nodes):
             until(lambda: where(broker, topic) == names, f"{topic} is known to be wanted by {names}")
 
 
+@pytest.mark.stable_cluster
 def test_a_group_spans_nodes(nodes):
     """Each message of a shared subscription goes to one member in the whole cluster."""
     members = [broker.client(f"m{number}") for number, broker in enumerate(nodes)]
@@ -133,6 +139,7 @@ def test_a_group_spans_nodes(nodes):
     assert sorted(sum(shares, [])) == list(range(60))
 
 
+@pytest.mark.core
 def test_a_node_that_dies_and_comes_back(nodes):
     """Publishes are acknowledged during and after the failover, and the restarted node serves them."""
     one, other, victim = nodes
@@ -206,6 +213,7 @@ def test_a_node_that_stops_leaves_no_message_half_done(start, tmp_path, idle):
         wait_until_replicated(nodes)
 
 
+@pytest.mark.variant
 def test_a_node_that_stood_still(nodes):
     """Taken for dead and back as the same process: both sides learn what they missed."""
     one, _, still = nodes
@@ -237,6 +245,8 @@ def sessions(broker):
     return broker.counter("sessions.count")
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_one_connection_for_a_client(nodes):
     """Who connects elsewhere ends the connection before, on whatever nodes."""
     for first in nodes:
@@ -250,6 +260,7 @@ def test_one_connection_for_a_client(nodes):
     until(lambda: sum(sessions(broker) for broker in nodes) == 0, "no session is left")
 
 
+@pytest.mark.stable_cluster
 def test_a_session_resumes_through_every_node(nodes):
     """With its subscriptions, and its queue in order."""
     publisher = nodes[0].client("p")
@@ -269,6 +280,8 @@ def test_a_session_resumes_through_every_node(nodes):
     assert sum(sessions(broker) for broker in nodes) == 2, "the publisher's and one more"
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_a_clean_start_elsewhere(nodes):
     client = nodes[0].client("s", **kept())
     client.subscribe(("t", 1))
@@ -280,6 +293,8 @@ def test_a_clean_start_elsewhere(nodes):
     assert nodes[2].client("s", **kept()).connack.session_present
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_a_client_that_wanders_under_load(nodes):
     """What is acknowledged while a client changes nodes arrives."""
     publishers = [broker.client(f"p{number}") for number, broker in enumerate(nodes)]
@@ -303,7 +318,7 @@ def test_a_client_that_wanders_under_load(nodes):
     assert not missing, sorted(missing)[:10]
 
 
-@pytest.mark.parametrize("role", ["leader", "proxy"])
+@pytest.mark.parametrize("role", ["leader", pytest.param("proxy", marks=pytest.mark.variant)])
 def test_a_node_dies_while_a_client_connects(nodes, role):
     """The session resumes with its whole queue, without that node."""
     leader, proxy, other = nodes
@@ -331,6 +346,7 @@ def retained(broker, name):
     return {message.topic: message.payload for message in messages}
 
 
+@pytest.mark.stable_cluster
 def test_retained_messages_are_on_every_node(nodes):
     """Published, replaced and removed anywhere."""
     publishers = [broker.client(f"p{number}") for number, broker in enumerate(nodes)]
@@ -367,6 +383,7 @@ def test_a_node_that_was_away_gets_what_is_retained(nodes):
     assert retained(victim, "s") == retained(one, "s")
 
 
+@pytest.mark.variant
 def test_a_node_that_is_catching_up_misses_no_retained_message(nodes):
     """Its subscribers get what it has not been given yet."""
     one, other, victim = nodes
@@ -380,6 +397,7 @@ def test_a_node_that_is_catching_up_misses_no_retained_message(nodes):
     assert {client.message().topic for _ in range(200)} == {f"state/7/{number}" for number in range(7, 20_000, 100)}
 
 
+@pytest.mark.stable_cluster
 def test_suback_that_all_nodes_stand_by(start, tmp_path, idle):
     """Nothing is missed that is published elsewhere after SUBACK, or retained before."""
     nodes = form(start, tmp_path, idle)
@@ -420,6 +438,7 @@ def test_a_node_gives_its_clients_away(nodes):
             pass
 
 
+@pytest.mark.variant
 def test_a_node_that_reaches_no_seed_admits_no_client(start, tmp_path, idle):
     key = tmp_path / "cluster.key"
     assert idle.cli("cluster", "keygen", str(key)).returncode == 0

@@ -14,7 +14,7 @@ from test_cluster import NODES, connected, form
 from test_managed import ADMINISTRATIVE_ACTION, BAD_USER_NAME_OR_PASSWORD, BANNED, USERS, add
 from test_rules import NOT_AUTHORIZED, RULES
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 ACCESS = {
     "authentication": [{"backend": "built_in_database"}],
     "authorization.sources": [{"type": "built_in_database"}],
@@ -65,6 +65,7 @@ def restart(nodes):
     start_all(nodes)
 
 
+@pytest.mark.variant
 def test_a_user_of_one_node_is_one_of_all(nodes):
     """The password too, and whoever is deleted does not come back with a node that starts again."""
     one, other, third = nodes
@@ -89,6 +90,7 @@ def test_a_user_of_one_node_is_one_of_all(nodes):
         assert connack(broker, user="alice", password=b"new") == BAD_USER_NAME_OR_PASSWORD
 
 
+@pytest.mark.stable_cluster
 def test_who_is_banned_on_one_node_is_gone_from_all(nodes):
     clients = [broker.client(f"c{number}", **EVE) for number, broker in enumerate(nodes)]
     assert add(nodes[0], "bob", "x").returncode == 0
@@ -105,6 +107,7 @@ def test_who_is_banned_on_one_node_is_gone_from_all(nodes):
         until(lambda: connack(broker, **EVE) == 0, "the ban is over", pause=0.1)
 
 
+@pytest.mark.stable_cluster
 def test_a_right_that_is_taken_away_ends_on_every_node(nodes):
     names = ["deleted", "demoted", "ended", "imported", "spared"]
     records = [{"user_id": name, "password": "x", "is_superuser": True} for name in names]
@@ -138,6 +141,8 @@ def test_a_right_that_is_taken_away_ends_on_every_node(nodes):
     assert sessions == {f"{name}{index}" for name in names if name != "ended" for index in range(NODES)}
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_rules_of_one_node_hold_on_all(nodes):
     """Also for subscriptions that are there."""
     clients = [broker.client(f"c{number}", **EVE) for number, broker in enumerate(nodes)]
@@ -176,6 +181,7 @@ def test_a_node_that_was_down_learns_what_has_changed(nodes):
     assert connack(victim, **EVE) == BAD_USER_NAME_OR_PASSWORD
 
 
+@pytest.mark.variant
 def test_a_node_that_stood_still_learns_it_with_its_clients(nodes):
     """Taken for dead and back as the same process."""
     one, _, still = nodes
@@ -193,6 +199,7 @@ def test_a_node_that_stood_still_learns_it_with_its_clients(nodes):
     agree(nodes, {"user eve", "user root", "ban eve loud"})
 
 
+@pytest.mark.variant
 def test_the_last_change_holds_whoever_made_it(nodes):
     """Nodes that never see each other change the same in turns: neither who tells it first counts, nor who has more to tell."""
     one, *others = nodes
@@ -223,6 +230,7 @@ def test_the_last_change_holds_whoever_made_it(nodes):
     agree(nodes, part | {"ban mallory late"})
 
 
+@pytest.mark.variant
 def test_a_node_that_joins_gets_everything(nodes, start, tmp_path):
     """More than is told at once, and nothing that was removed before."""
     table = tmp_path / "many"
@@ -248,6 +256,7 @@ def test_a_node_that_joins_gets_everything(nodes, start, tmp_path):
         until(lambda: api(broker, "GET", f"{USERS}/u0000")[0] == 404, "it tells the others, too", pause=0.1)
 
 
+@pytest.mark.variant
 def test_everything_is_there_after_all_nodes_have_ended(nodes):
     one, other, third = nodes
     assert add(one, "alice", "x").returncode == 0
@@ -265,6 +274,7 @@ def test_everything_is_there_after_all_nodes_have_ended(nodes):
     agree(nodes, wanted | {"ban mallory late"})
 
 
+@pytest.mark.variant
 def test_a_node_that_is_set_back_learns_again_what_it_has_told(nodes):
     """As a machine of which a copy of yesterday is started: others still have its changes, and hear its next ones."""
     one = nodes[0]
@@ -285,6 +295,7 @@ def test_a_node_that_is_set_back_learns_again_what_it_has_told(nodes):
     agree(nodes, bans | {"ban mallory late"})
 
 
+@pytest.mark.stable_cluster
 def test_no_node_accepts_a_cached_password_after_a_change(nodes):
     def codes(password):
         return {connack(node, client_id="c", user="eve", password=password) for node in nodes}

@@ -5,7 +5,7 @@ import pytest
 from bridges import call, ok
 from replicated import connect, form
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 DELAYED = "/mqtt/delayed/messages"
 
 

@@ -9,9 +9,10 @@ from replicated import form
 from test_demo import assert_no_demo
 from test_monitoring import SHIPPED
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.stable_cluster]
 
 
+@pytest.mark.variant
 def test_any_node_removes_the_demo_and_has_the_metrics_for_grafana(start, tmp_path, idle):
     first, second = form(start, tmp_path, idle, shards=(1, 1))
     assert ok(first, "POST", "/demo") == {"installed": True, "clients": 13}

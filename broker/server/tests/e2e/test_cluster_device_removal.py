@@ -9,7 +9,7 @@ import wire
 from broker import until
 from replicated import connect, form, lose, wait_until_replicated, wait_until_settled
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 REMOVE = "/devices/remove/bulk"
 
 

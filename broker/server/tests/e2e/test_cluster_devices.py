@@ -11,9 +11,10 @@ from test_api import api, run
 from test_devices import connack, enrol, reaches
 from test_managed import ADMINISTRATIVE_ACTION, BANNED
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.stable_cluster]
 
 
+@pytest.mark.variant
 def test_devices_are_shown_and_revoked_from_any_node(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, {"authentication": [{"backend": "built_in_database"}]})
     logins = enrol(nodes[0], "deleted", "left", "stolen")

@@ -10,7 +10,7 @@ from test_api import run
 from test_cluster import connected, form, status
 from test_cluster_members import refused
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 
 
 def keygen(broker, path):
@@ -38,6 +38,7 @@ def states(broker):
     return {node["name"]: node["state"] for node in status(broker)["nodes"]}
 
 
+@pytest.mark.variant
 def test_a_restarted_node_remembers_one_that_is_down(start, tmp_path, idle):
     one, other, away = nodes = form(start, tmp_path, idle)
     name = store_session(away, client_led_by(nodes, away), ("away/#", 1))
@@ -54,6 +55,7 @@ def test_a_restarted_node_remembers_one_that_is_down(start, tmp_path, idle):
     assert collect(away.start(), name, 2) == ["kept", "new"]
 
 
+@pytest.mark.variant
 def test_a_node_joins_another_one_that_it_is_told_of(lonely, tmp_path, idle):
     (one, first), (other, second) = lonely(1), lonely(2)
     _, third = lonely(3, cluster__name="strange")
@@ -86,6 +88,7 @@ def test_nodes_are_found_by_a_file_that_changes(lonely, tmp_path):
     until(lambda: connected(one) == 1 and connected(other) == 1, "they find each other", 30)
 
 
+@pytest.mark.variant
 def test_seeds_and_the_weight_follow_a_change(lonely):
     (one, _), (other, second) = lonely(1), lonely(2)
     run(one, "config", "set", "cluster.seeds", json.dumps(second))
@@ -94,6 +97,8 @@ def test_seeds_and_the_weight_follow_a_change(lonely):
     until(lambda: status(other)["nodes"][0]["weight"] == 3, "the other one knows", 10)
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_how_long_nodes_take_to_know_of_each_other_is_measured(start, tmp_path, idle):
     one, *_ = form(start, tmp_path, idle)
     until(lambda: one.metrics()["skein_cluster_settling_seconds_count"] > 0, "the shard knows all nodes", 30)

@@ -7,6 +7,8 @@ import pytest
 from broker import until
 from replicated import form, start_all, status
 
+pytestmark = pytest.mark.cluster
+
 LIMIT = "cluster.max_feature_level"
 
 

@@ -21,7 +21,7 @@ from links import loadgen
 from raw import Closed, RawClient
 from replicated import PEER_WARNINGS, SERVER_UNAVAILABLE, form, lose, wait_until_settled
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 ACCESS = """
 authentication = [{backend = built_in_database, password_hash_algorithm.name = sha256}]
 authorization.sources = [{type = built_in_database}]
@@ -253,6 +253,7 @@ def kill_and_replace(start, nodes, batches, size, samples, folder):
     check([new], late, [b"1", b"2", b"3"])
 
 
+@pytest.mark.variant
 @pytest.mark.timeout(900)
 def test_a_small_fleet(start, tmp_path, idle):
     # The balancer would take half a minute to give the new node its share of 256 partitions.

@@ -13,7 +13,7 @@ from broker import HOST, free_port, until
 from replicated import LONG_FAILOVER_TIMEOUT, PEER_WARNINGS, SERVER_UNAVAILABLE, form, status, suspend, try_connect
 from test_disk import syncs
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 USERS = 40_000
 LAST = {"user": f"u{USERS - 1:05}", "password": b"secret"}
 AUTHENTICATION = "authentication = [{backend = built_in_database, password_hash_algorithm.name = sha256}]"
@@ -85,6 +85,7 @@ def test_a_node_stays_closed_through_a_hung_source_and_a_restart(copying):
     new.client("device", **LAST)
 
 
+@pytest.mark.variant
 def test_an_operator_opens_a_node_whose_source_is_lost(copying):
     old, new = copying
     new.kill()
@@ -98,6 +99,7 @@ def test_an_operator_opens_a_node_whose_source_is_lost(copying):
     new.client("device", user="u00000", password=b"secret")
 
 
+@pytest.mark.variant
 def test_an_operator_opens_joining_nodes_that_have_a_majority(copying, start):
     old, new = copying
     third = start({"node.name": "third"}, text=AUTHENTICATION)

@@ -16,7 +16,7 @@ from test_accounts import PASSWORD, add_user, login
 from test_api import api, run
 from test_cluster import form, kept, reach
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 
 
 def group(broker) -> dict:
@@ -52,12 +52,15 @@ def stream(broker, path):
     return urllib.request.urlopen(urllib.request.Request(url, headers=headers), timeout=20)
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_commands_about_one_node_follow_the_node_flag(nodes):
     assert json.loads(run(nodes[0], "status", "--json", "--node", "n2"))["node"] == "n2"
     run(nodes[0], "log", "error", "--node", "n2")
     assert ["error" in run(node, "log") for node in nodes] == [False, False, True]
 
 
+@pytest.mark.stable_cluster
 def test_lists_span_the_cluster_by_page_and_by_cursor(nodes):
     names = []
     for number, node in enumerate(nodes):
@@ -93,6 +96,8 @@ def test_lists_span_the_cluster_by_page_and_by_cursor(nodes):
     assert nodes[0].counter("sessions.count") == 3
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_a_client_is_found_traced_and_kicked_from_any_node(nodes):
     ok(nodes[0], "POST", "/trace", {"name": "t", "type": "clientid", "clientid": "c2"})
     first, second = nodes[1].client("c1"), nodes[2].client("c2")
@@ -110,6 +115,8 @@ def test_a_client_is_found_traced_and_kicked_from_any_node(nodes):
     assert [client.expect(wire.DISCONNECT).code for client in (first, second)] == [0x98, 0x98]
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_a_rule_and_a_login_hold_on_every_node_when_they_are_answered(nodes):
     out = nodes[0].client("out")
     out.subscribe(("out/#", 1))
@@ -134,6 +141,7 @@ def test_a_rule_and_a_login_hold_on_every_node_when_they_are_answered(nodes):
         node.dial().connect("stranger", code=0x86, user="nobody", password="x")
 
 
+@pytest.mark.stable_cluster
 def test_concurrent_changes_on_all_nodes_all_hold(nodes):
     def add(number):
         return rule(nodes[number % 3], 'SELECT * FROM "t"', name=f"r{number:02}")["id"]
@@ -145,6 +153,8 @@ def test_concurrent_changes_on_all_nodes_all_hold(nodes):
     assert [each["version"] for each in ok(nodes[0], "GET", "/config/history")] == list(range(12, 0, -1))
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_a_node_can_have_a_value_of_its_own(nodes):
     former = value(nodes[2])
     assert change(nodes[0], "error", "?node=n2")[0] == 200
@@ -177,6 +187,7 @@ def check_history(asked, nodes):
     assert {value(node) for node in nodes} == {"info"}
 
 
+@pytest.mark.stable_cluster
 def test_a_cluster_has_a_history_and_rolls_back(nodes):
     check_history(nodes[0], nodes)
 
@@ -185,7 +196,9 @@ def test_a_single_broker_has_a_history_and_rolls_back(broker):
     check_history(broker, [broker])
 
 
-@pytest.mark.parametrize("is_cluster", [False, True], ids=["single", "cluster"])
+@pytest.mark.parametrize(
+    "is_cluster", [False, pytest.param(True, marks=pytest.mark.variant)], ids=["single", "cluster"]
+)
 def test_a_rollback_revives_no_account_unless_asked_to(request, tmp_path, is_cluster):
     nodes = request.getfixturevalue("nodes") if is_cluster else [request.getfixturevalue("broker")]
     first, last = nodes[0], nodes[-1]
@@ -219,6 +232,8 @@ def test_a_rollback_revives_no_account_unless_asked_to(request, tmp_path, is_clu
         assert (valid(node), value(node, "dashboard.token_expired_time")) == ([True] * 6, "12h")
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_a_change_that_a_node_cannot_apply_is_named_or_undone(nodes):
     port = free_port()
     listener = {"listeners.tcp.more.bind": f"{HOST}:{port}"}
@@ -235,6 +250,7 @@ def test_a_change_that_a_node_cannot_apply_is_named_or_undone(nodes):
     assert "failed_nodes" not in ok(nodes[1], "PUT", "/configs", {"api.key_file": None})
 
 
+@pytest.mark.variant
 def test_a_node_that_is_away_is_named_and_catches_up_as_new_ones_do(nodes, start):
     suspend(nodes[2])
     try:
@@ -272,6 +288,7 @@ def test_without_a_majority_changes_stop_until_recovery(nodes):
     assert call(returned, "POST", "/cluster/recover")[0] == 400
 
 
+@pytest.mark.variant
 def test_values_from_before_the_shared_configuration_stay_in_force(nodes):
     nodes[2].stop()
     released = {"log.level": {"value": '"error"', "by": "ada", "at": "2026-01-01T00:00:00Z"}}
@@ -303,6 +320,7 @@ def test_a_standalone_broker_becomes_a_cluster_with_its_data(broker, start, tmp_
     until(lambda: call(other, "GET", "/mqtt/retainer/message/t")[0] == 200, "the retained message is shared")
 
 
+@pytest.mark.variant
 def test_a_broker_that_joins_another_configuration_keeps_its_values_to_itself(nodes, broker):
     assert change(nodes[0], "warning")[0] == 200
     rule(broker, 'SELECT * FROM "unused"')

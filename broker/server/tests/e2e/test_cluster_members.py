@@ -8,7 +8,7 @@ from replicated import client_led_by, collect, lose, store_session, wait_until_r
 from test_api import run
 from test_cluster import NODES, connected, drain, form, reach, status
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 
 
 @pytest.fixture
@@ -55,6 +55,7 @@ def test_a_node_that_is_removed_is_forgotten_at_once(nodes):
     assert "missed" not in got
 
 
+@pytest.mark.variant
 def test_a_removal_without_a_majority_fails_and_names_the_remedy(nodes):
     survivor, *victims = nodes
     for victim in victims:
@@ -67,6 +68,7 @@ def test_a_removal_without_a_majority_fails_and_names_the_remedy(nodes):
     run(survivor, "cluster", "remove", "n2")
 
 
+@pytest.mark.variant
 def test_a_node_that_leaves_goes_on_alone_until_it_is_started_again(nodes, at_most):
     one, other, leaving = nodes
     near, far = one.client("near"), leaving.client("far")

@@ -35,7 +35,7 @@ from test_api import run
 from test_cluster_management import change, group, settle
 from test_replication import crash
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 GUIDE = transports.ROOT / "broker/docs/guide"
 ACL = {"type": "file", "rules": "deny all publish secret\nallow all"}
 NOT_AUTHORIZED, SERVER_UNAVAILABLE, BANNED, ADMINISTRATIVE_ACTION = 0x87, 0x88, 0x8A, 0x98
@@ -130,6 +130,7 @@ def test_an_empty_node_admits_nobody_until_it_has_the_access_settings(nodes):
     empty.dial(wire.V5).connect("mallory", code=BANNED)
 
 
+@pytest.mark.variant
 def test_a_new_node_that_cannot_apply_the_configuration_stays_closed(nodes):
     wipe(nodes[2])
     for node in nodes[:2]:
@@ -143,6 +144,7 @@ def test_a_new_node_that_cannot_apply_the_configuration_stays_closed(nodes):
     until(nodes[2].ready, "it has tried again", 40)
 
 
+@pytest.mark.variant
 def test_a_new_node_that_cannot_bind_a_listener_leads_nothing_until_it_has_its_own_address(start, tmp_path):
     first, listener, files = start(SHARED_CPUS | {"node.name": "n0"}), "listeners.ssl.mtls", transports.certificates()
     tls = {"certfile": str(files / "server.pem"), "keyfile": str(files / "server.key")}
@@ -195,6 +197,7 @@ def test_a_new_node_that_cannot_bind_a_listener_leads_nothing_until_it_has_its_o
     assert len(ok(first, "GET", "/config/history?node=n0")) == 1
 
 
+@pytest.mark.variant
 def test_a_node_is_replaced_as_the_guide_says(nodes):
     rule(nodes[0], 'SELECT * FROM "t"')
     names = fill(nodes[0])
@@ -213,6 +216,7 @@ def test_a_node_is_replaced_as_the_guide_says(nodes):
     assert change(nodes[0], "warning")[0] == 200
 
 
+@pytest.mark.variant
 def test_a_cluster_scales_down_as_the_guide_says(nodes):
     names = fill(nodes[2])
     for leaving in nodes[:2]:
@@ -223,6 +227,7 @@ def test_a_cluster_scales_down_as_the_guide_says(nodes):
     assert change(nodes[2], "warning")[0] == 200
 
 
+@pytest.mark.variant
 def test_a_rule_that_is_added_while_a_node_starts_reaches_all_nodes(nodes):
     def add_rule():
         name = f"r{next(numbers)}"
@@ -274,6 +279,7 @@ def test_a_cluster_is_restored_as_the_guide_says_with_its_newest_archive(nodes):
     assert "config_not_shared" not in "".join(node.log() for node in nodes)
 
 
+@pytest.mark.variant
 def test_a_rolling_restart_needs_no_failover_timeout(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, {"cluster.failover_timeout": "10m"})
     names = fill(nodes[0])
@@ -294,6 +300,8 @@ def test_a_rolling_restart_needs_no_failover_timeout(start, tmp_path, idle):
     check(nodes[2], names)
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_proxied_clients_are_listed_and_counted_once_and_can_be_kicked(nodes):
     name = client_led_by(nodes, nodes[1])
     client = connect(nodes[0], name)

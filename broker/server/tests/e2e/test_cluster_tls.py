@@ -17,7 +17,7 @@ from test_cluster_members import refused
 from test_listeners import reload
 from transports import ROOT, certificates
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 
 NO_TLS = "TLS with another node failed"
 
@@ -62,6 +62,7 @@ def pair(start, tmp_path, idle):
     return both
 
 
+@pytest.mark.stable_cluster
 def test_nodes_with_certificates_are_one_broker(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, tls())
     # A connection that sends nothing is no TLS failure, and must not be logged as one.
@@ -102,7 +103,7 @@ def strange(folder):
     subprocess.run([ROOT / "scripts" / "dev-certs", str(folder)], check=True, capture_output=True, timeout=60)
 
 
-@pytest.mark.parametrize("make, why", [(expired, "it expired"), (strange, "its signature does not match its issuer")])
+@pytest.mark.parametrize("make, why", [(expired, "it expired"), pytest.param(strange, "its signature does not match its issuer", marks=pytest.mark.variant)])
 def test_a_bad_certificate_is_refused_until_it_is_replaced(pair, tmp_path, make, why):
     own = tmp_path / "own"
     make(own)
@@ -124,6 +125,7 @@ def test_a_device_is_no_node(pair):
     assert connected(good) == connected(device) == 0
 
 
+@pytest.mark.variant
 def test_a_node_without_certificates_is_told_what_is_missing(pair):
     one, bare = pair(tls(), {})
     until(lambda: failures(one, "other_without") and failures(bare, "own_without"), "both have noticed", 30)
@@ -131,6 +133,7 @@ def test_a_node_without_certificates_is_told_what_is_missing(pair):
     assert "set `cluster.tls` here" in refused(bare, "join", status(one)["address"])
 
 
+@pytest.mark.variant
 def test_a_running_cluster_is_moved_to_tls(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle)
     for node in nodes:

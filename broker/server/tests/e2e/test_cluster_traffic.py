@@ -10,7 +10,7 @@ from links import private_network
 from replicated import form
 from reservations import wait_for_cluster_slot
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.stable_cluster]
 
 
 @pytest.fixture

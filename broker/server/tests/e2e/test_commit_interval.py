@@ -9,7 +9,7 @@ from broker import Broker, binary, until
 from test_persistence import again
 from test_session import kept
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 
 
 @pytest.mark.config({"store.commit_interval": "20ms"})

@@ -6,7 +6,7 @@ from bridges import call, ok
 from broker import HOST, until
 from replicated import form
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 ACCESS = """
 authentication = [{ backend = built_in_database }]
 authorization.sources = [{ type = built_in_database }]
@@ -32,6 +32,7 @@ def differing(broker):
     return [(it["node"], it["message"]) for it in alarms if it["name"] == "config_differs"]
 
 
+@pytest.mark.stable_cluster
 def test_in_a_cluster_a_file_repairs_the_node_that_differs(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, text=lambda index: ACCESS if index < 2 else "")
     until(lambda: differing(nodes[0]), "the alarm is raised", 60, pause=0.5)
@@ -70,6 +71,7 @@ def test_a_file_is_applied_whole_or_not_at_all(start):
     assert (status, "`include` is not allowed" in answer["message"]) == (400, True)
 
 
+@pytest.mark.core
 def test_pruning_removes_what_the_file_lacks_but_no_account(start):
     broker = start()
     broker.expect_log("config_refused")

@@ -6,7 +6,7 @@ import pytest
 
 from bridges import ok
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 
 def bytes_read(broker):

@@ -10,7 +10,7 @@ from reservations import free_port
 from test_api import api, run
 from test_secrets import SECRET, key_lines, make_key, settings_with_secrets
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 AWKWARD = "a \"b\" \\ ${HOME} `c` 'd' # // 温度\n"
 FILE = """

@@ -6,6 +6,7 @@ import wire
 from broker import until
 
 
+@pytest.mark.core
 def test_every_version_connects_and_pings(broker, version):
     with broker.client("c", version) as client:
         assert client.connack.session_present is False
@@ -115,6 +116,7 @@ def test_publish_behind_connect_in_one_segment(broker, version):
     assert watcher.message().payload == b"1"
 
 
+@pytest.mark.core
 def test_connack_states_the_limits(broker):
     connack = broker.client("limits").connack
     assert connack.get("receive_maximum") not in (0,)

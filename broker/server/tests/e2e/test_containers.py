@@ -16,7 +16,7 @@ from replicated import PEER_WARNINGS, collect, connected, start_all, status, sto
 from test_installed import serves
 from transports import ROOT
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 PACKAGE = ROOT / "broker/server/package"
 CHART = PACKAGE / "helm"
 ZONE = "metadata.labels['topology.kubernetes.io/zone']"
@@ -199,7 +199,11 @@ class Pods:
             return "".join(pool.map(end, self.all[count:]))
 
 
-@pytest.mark.parametrize("count, evacuates", [(3, False), (3, True), (2, True)])
+@pytest.mark.cluster
+@pytest.mark.parametrize(
+    "count, evacuates",
+    [(3, False), pytest.param(3, True, marks=pytest.mark.slow), pytest.param(2, True, marks=pytest.mark.slow)],
+)
 def test_a_rolling_update_with_the_chart_keeps_sessions(tmp_path, node, count, evacuates):
     pods = Pods(tmp_path, node, count, "evacuation.wait=0" if evacuates else "evacuation.enabled=false")
     container = pods.container
@@ -222,6 +226,8 @@ def test_a_rolling_update_with_the_chart_keeps_sessions(tmp_path, node, count, e
         assert collect(pods.all[-1], name, count, **ALICE) == [str(number) for number in range(count)]
 
 
+@pytest.mark.slow
+@pytest.mark.cluster
 @pytest.mark.parametrize("before, after", [(3, 1), (5, 3)])
 def test_scaling_down_with_the_chart_hands_over_data_and_votes(tmp_path, node, before, after):
     pods = Pods(tmp_path, node, before, "evacuation.wait=1,evacuation.timeout=40")
@@ -237,6 +243,8 @@ def test_scaling_down_with_the_chart_hands_over_data_and_votes(tmp_path, node, b
         assert collect(first, name, 2, **ALICE) == ["before", "after"]
 
 
+@pytest.mark.slow
+@pytest.mark.cluster
 def test_scaling_to_zero_with_the_chart_keeps_sessions(tmp_path, node):
     pods = Pods(tmp_path, node, 3, "evacuation.wait=1,evacuation.timeout=8")
     assert pods.all[0].client("publisher", **ALICE).publish("a", "before", 1).code == 0
@@ -246,6 +254,8 @@ def test_scaling_to_zero_with_the_chart_keeps_sessions(tmp_path, node):
         assert collect(pods.all[0], name, 1, **ALICE) == ["before"]
 
 
+@pytest.mark.variant
+@pytest.mark.cluster
 def test_waiting_for_an_evacuation_ends_at_the_timeout(node):
     port = free_port()
     seeds = {"SKEIN__CLUSTER__SEEDS": f"127.0.0.1:{port}"}
@@ -266,6 +276,8 @@ def test_waiting_for_an_evacuation_ends_at_the_timeout(node):
     assert late.returncode == 1 and "not done after 0 seconds" in late.stderr
 
 
+@pytest.mark.variant
+@pytest.mark.cluster
 def test_the_nodes_of_the_compose_file_form_a_cluster(tmp_path, node):
     text = tool("compose", "docker-compose", tmp_path, "--file", PACKAGE / "compose.yaml", "config")
     services = yaml.safe_load(text)["services"]

@@ -14,7 +14,7 @@ from test_api import api
 from test_scram import connect as prove
 from test_scram import users
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 # Nothing but clients is to be counted: the broker publishes no figures and no alarms, and no store answers later.
 QUIET = {

@@ -19,7 +19,7 @@ from bridges import ok, republish, rule
 from broker import HOST, binary, free_port, until
 from databases import SECRET
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 mosquitto = test_bridge_mqtt.mosquitto
 
 PERSISTENT = {"clean": False, "props": {"session_expiry": 7200}}
@@ -103,6 +103,7 @@ def test_a_cancelled_cutover_leaves_no_backlog(broker, mosquitto):
         assert [it.message().payload for it in receivers] == [b"fresh", b"fresh"]
 
 
+@pytest.mark.stable_cluster
 def test_a_cluster_passes_each_message_once(start, tmp_path, idle, mosquitto):
     nodes = replicated.form(start, tmp_path, idle)
     cutover(nodes[1], "start", f"mqtt://{HOST}:{mosquitto.port}")

@@ -20,7 +20,7 @@ from databases import KINDS, PASSWORDS, SECRET, MongoMember, MySql, OracleMySql,
 from test_fleet_login import at_once, hashes, slow_hash
 from test_prefilled_forms import assert_serves_alice, save_form
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 MALFORMED_PACKET, BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, SERVER_UNAVAILABLE, SERVER_BUSY = 0x81, 0x86, 0x87, 0x88, 0x89
 # What clients call themselves to be somebody else, to all of these servers at once.
 NAMES = [
@@ -181,6 +181,7 @@ def strict(kind):
     server.remove()
 
 
+@pytest.mark.variant
 @SECURE
 def test_a_server_can_want_to_know_who_asks(strict, start, tls):
     own = {name: str(transports.certificates() / file) for name, file in (("certfile", "client.pem"), ("keyfile", "client.key"))}
@@ -208,6 +209,7 @@ def test_one_that_goes_and_comes_back(start, server, tmp_path, at_most):
     until(lambda: code(broker, "alice") == 0, "it is asked again", 40, pause=0.2)
 
 
+@pytest.mark.variant
 def test_a_kept_connection_that_was_closed_costs_nobody_anything(start, server):
     broker = start({"authentication": [server.authenticator() | {"questions": {"pool_size": 1, "timeout": "8s"}}]})
     assert code(broker, "alice") == 0
@@ -247,6 +249,7 @@ def test_documents_as_others_have_them(start, running):
     assert code(broker, "alice", client="d") == code(broker, "c-1", "x") == BAD_USER_NAME_OR_PASSWORD
 
 
+@pytest.mark.variant
 def test_one_of_several_servers_answers_whoever_is_gone(start):
     members = [MongoMember() for _ in range(3)]
     try:
@@ -437,6 +440,7 @@ def test_mongodb_recovers_after_it_hung(start, running):
     assert code(broker, "bob") == 0, "the late answer about alice is not taken for his"
 
 
+@pytest.mark.variant
 def test_a_slow_hash_from_a_database_is_computed_once_until_it_changes(start, running):
     server = running("postgresql")
     server.execute(f"INSERT INTO mqtt_user (username, password_hash) VALUES ('fleet', '{slow_hash('old')}')")

@@ -12,7 +12,7 @@ from broker import HOST, Broker, until
 from test_api import api, run
 from test_prefilled_forms import save_form
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 STREAM = {"name": "demo_readings", "topic_filter": "demo/fleet/+/reading"}
 
 
@@ -22,6 +22,7 @@ def assert_no_demo(broker: Broker) -> None:
         until(lambda path=path: not ok(broker, "GET", path)["data"], f"{path} is empty")
 
 
+@pytest.mark.core
 @pytest.mark.config({"node.shards": 2})
 def test_the_demo_opens_no_access_and_leaves_nothing(broker):
     watcher = broker.client("watcher")

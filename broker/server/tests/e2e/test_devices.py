@@ -16,7 +16,7 @@ from test_api import api, run
 from test_files import imported
 from test_managed import ADMINISTRATIVE_ACTION, BAD_USER_NAME_OR_PASSWORD, BANNED, USERS
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 GENERATE = USERS.replace("/users", "/generate_users")
 REMOVE = "/devices/remove/bulk"
 RULES = "/authorization/sources/built_in_database/rules"
@@ -57,6 +57,7 @@ def listed(broker, *options):
     return [line.split()[0] for line in run(broker, "devices", "list", *options).splitlines()[1:]]
 
 
+@pytest.mark.core
 def test_devices_are_enrolled_on_an_empty_broker_and_bound_to_their_client_ids(broker):
     command = ("devices", "enrol", "--count", "2", "--prefix", "m", "--output", "secrets.csv")
     ran = broker.cli(*command, "--config", str(broker.config_file()))

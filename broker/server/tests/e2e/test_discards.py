@@ -13,7 +13,7 @@ from test_bridge_dead_letters import LETTERS, publish, reject_bad
 from test_bridge_http import ACTION, bridge
 from test_queues import offline, wait_for_alarm
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 target = test_bridge_http.target
 
 
@@ -35,6 +35,7 @@ def await_log(broker: Broker, pattern: str) -> None:
     until(lambda: re.search(pattern, broker.log()), pattern, 30, pause=0.1)
 
 
+@pytest.mark.core
 def test_the_limit_of_a_queue_raises_the_alarm_and_a_purge_does_not(broker):
     declare(broker, "queue", "jobs", limits={"max_shard_message_count": 10}, overflow="drop_oldest")
     fill(broker, 4)

@@ -14,7 +14,7 @@ from streams import declare
 from test_persistence import again
 from test_session import kept
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 # It also bounds the commits of a healthy disk on a busy machine.
 WAIT_MAX = "5s"
 
@@ -114,6 +114,7 @@ def test_a_failed_fsync_ends_the_broker_and_loses_nothing_acknowledged(broker):
     assert broker.client("p").publish("a", "later", 1).code == 0
 
 
+@pytest.mark.cluster
 def test_a_node_with_a_failed_fsync_is_failed_over_and_returns(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, shards=(1, 1, 1))
     store_session(nodes[0], "s", ("a", 1))
@@ -195,6 +196,7 @@ def test_space_returns_at_the_limit_of_the_budget(start, way_out):
     until(lambda: publisher.publish("t/a", "x", 1, retain=True).code < 0x80, "messages are stored again")
 
 
+@pytest.mark.cluster
 def test_a_node_with_a_failed_read_gives_up_no_table_of_the_last_copy(start, tmp_path, idle):
     (node,) = form(start, tmp_path, idle, {"cluster.partitions": 12}, shards=(1,))
     store_session(node, "device", ("q", 1))

@@ -12,7 +12,7 @@ from raw import RawClient
 from replicated import client_led_by, connect, form
 from test_api import api
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 GUIDE = (transports.ROOT / "broker/docs/guide/edge.md").read_text()
 AWARE, NEURON_PAYLOADS, NEURON_RULES, NANOMQ = re.findall(r"```\w+\n(.*?)```", GUIDE, re.DOTALL)
@@ -34,6 +34,7 @@ def certificates(client: RawClient, count: int) -> dict[str, bytes]:
     return {message.topic: message.payload for message in messages}
 
 
+@pytest.mark.core_case("0")
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_the_last_birth_is_retained_and_outlasts_a_restart(start, qos):
     broker = start({"node.shards": 3}, text=AWARE)
@@ -106,6 +107,8 @@ def test_certificates_stay_under_their_mount_point_and_cannot_be_forged(start):
             assert certificates(client, 1) == {forged: name}
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_in_a_cluster_every_node_has_each_certificate(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, text=AWARE)
     live = nodes[0].client()

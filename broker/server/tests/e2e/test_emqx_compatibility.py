@@ -15,7 +15,7 @@ from broker import HOST, until
 from raw import DEADLINE
 from test_gateway_stomp import Raw, serve
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 KEY = "broker.emqx_compatibility"
 ON = {KEY: True, "node.shards": 2}
@@ -80,6 +80,7 @@ def test_a_line_break_does_not_stall_the_subscriber_of_a_gateway(start):
     assert "destination:d/1\\nforged\n" in reader.frame()
 
 
+@pytest.mark.stable_cluster
 def test_a_cluster_forwards_malformed_packets_and_names(start, tmp_path, idle):
     nodes = replicated.form(start, tmp_path, idle, {KEY: True})
     replicated.wait_until_serving(nodes)

@@ -14,7 +14,7 @@ import transports
 from bridges import ok
 from broker import HOST, free_port
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 KEY = "migration:s3cret"
 ACL = "/authorization/sources/built_in_database/rules"
@@ -121,6 +121,7 @@ def run_import(broker, url, *more, key=KEY):
     return done, {kind: (it["copied"], it["skipped"], it["failed"]) for kind, it in counts.items()}
 
 
+@pytest.mark.core
 def test_every_page_of_everything_is_copied(emqx, start):
     broker = start(text=SETTINGS)
     for user in emqx.paged[USERS]:

@@ -13,7 +13,7 @@ from raw import RawClient
 from test_accounts import add_user, call, request
 from test_api import api
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 BUILT_IN = "/authentication/password_based:built_in_database"
 
@@ -130,6 +130,7 @@ def test_a_file_of_users_is_uploaded_as_a_form(broker):
     assert 'emqx_authn_success{id="password_based:built_in_database"} 1' in text
 
 
+@pytest.mark.core
 def test_nodes_listeners_and_settings_have_emqx_routes(broker):
     port = free_port()
     listener = {"type": "tcp", "name": "b", "bind": f"{HOST}:{port}"}

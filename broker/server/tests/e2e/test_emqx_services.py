@@ -13,7 +13,7 @@ from broker import until
 from test_migrate import migrated
 from test_published_keys import BAD_USER_NAME_OR_PASSWORD, SERVER_UNAVAILABLE
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 NOT_AUTHORIZED = 0x87
 FORM = "application/x-www-form-urlencoded; charset=utf-8"
 

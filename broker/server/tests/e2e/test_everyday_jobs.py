@@ -9,7 +9,7 @@ from broker import binary, until
 from test_api import api
 from test_demo import new_key
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 AUTHENTICATOR = "/authentication/password_based:built_in_database"
 RULES = "/authorization/sources/built_in_database/rules"
 

@@ -16,7 +16,7 @@ from test_api import api
 from test_listeners import Unix
 from test_published_keys import Issuer
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED = 0x86, 0x87
 
 
@@ -109,6 +109,7 @@ def test_all_examples_together(idle):
     assert set(transports.KINDS) <= set(found.values()) and {"tcp:local", "ssl:certified", "ssl:keys"} <= set(found)
 
 
+@pytest.mark.variant
 def test_each_example_alone(idle, tmp_path):
     assert idle.cli("cluster", "keygen", "cluster.key").returncode == 0
     for name, content in (FILES | {"jwt.pem": signer().public()}).items():
@@ -158,6 +159,7 @@ def at(server, text) -> str:
     return text.replace("name = mqtt,", f"name = {place.get('name')},").replace("db.secret", place["password_file"])
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("kind", list(KINDS))
 def test_the_examples_of_databases_and_directories_know_their_users(start, idle, kind):
     server = KINDS[kind]()

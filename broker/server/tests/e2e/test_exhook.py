@@ -12,7 +12,7 @@ from broker import HOST, free_port, until
 from plugins import running, subscriber
 from transports import certificates
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 proto, services = grpc.protos_and_services("exhook.proto")
 
@@ -96,6 +96,7 @@ def append(mark: bytes):
     return answer
 
 
+@pytest.mark.core
 def test_a_server_is_called_at_every_hook_point(broker, provider):
     server = provider(HOOKS)
     created = ok(broker, "POST", "/exhooks", server.settings())

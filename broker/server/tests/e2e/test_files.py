@@ -13,7 +13,7 @@ from test_accounts import add_user, request
 from test_api import api, run
 from transports import certificates
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, BANNED = 0x86, 0x87, 0x8A
 BUILT_IN = {
     "authentication": [{"backend": "built_in_database"}],

@@ -10,7 +10,7 @@ import pytest
 import transports
 from broker import HOST, binary, free_port, until
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 PAGE = transports.ROOT / "broker/docs/guide/installing.md"
 OPERATING, SECURITY = PAGE.with_name("operating.md"), PAGE.with_name("security.md")
 

@@ -11,7 +11,7 @@ from broker import Broker, binary, until
 from test_api import api, run
 from test_managed import USERS
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 WRONG, DELAYED = 0x86, 0x9F
 GENERATE = USERS.replace("/users", "/generate_users")
 BUILT_IN = {"authentication": [{"backend": "built_in_database"}]}
@@ -79,6 +79,7 @@ def test_neither_threads_nor_the_cache_allow_more_guesses(start):
     assert hashes(broker) == 1 + 3
 
 
+@pytest.mark.variant
 def test_an_old_guess_counts_again_after_a_password_change(start):
     broker = start(BUILT_IN | LONG_DELAY | {"authentication_settings.wrong_passwords.free": 1})
     add(broker, "fleet", "first")
@@ -96,6 +97,7 @@ def test_a_refusal_takes_the_same_work_whether_or_not_the_user_exists(start):
             assert (login(broker, user, "guess"), hashes(broker)) == (WRONG, count), user
 
 
+@pytest.mark.variant
 def test_a_chain_computes_one_decoy_and_only_for_a_refusal(idle):
     (idle.folder / "people").write_text(f"person:{slow_hash('right')}\n")
     (idle.folder / "old").write_text("weak:$plain$right\n")
@@ -108,6 +110,7 @@ def test_a_chain_computes_one_decoy_and_only_for_a_refusal(idle):
         assert (login(idle, user, "guess"), hashes(idle)) == (WRONG, count), user
 
 
+@pytest.mark.variant
 def test_guesses_are_counted_before_they_wait_for_the_decoy(idle):
     (idle.folder / "old").write_text("weak:$plain$right\n")
     idle.settings |= LONG_DELAY | {
@@ -121,6 +124,7 @@ def test_guesses_are_counted_before_they_wait_for_the_decoy(idle):
     assert sorted(codes) == [WRONG] * 3 + [DELAYED] * 98
 
 
+@pytest.mark.core
 def test_generated_secrets_need_no_slow_hash_and_are_shown_once(start):
     broker = start(BUILT_IN)
     header, *rows = csv.reader(run(broker, "users", "generate", "--count", "1001", "--prefix", "m").splitlines())

@@ -18,7 +18,7 @@ from bridges import await_metrics
 from broker import until
 from test_api import api
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 PROTO = 'syntax = "proto3"; message Reading { string name = 1; sint32 t = 2; repeated double list = 3; }'
 AVRO = {
@@ -100,6 +100,7 @@ def state(pid):
         return set()
 
 
+@pytest.mark.core
 def test_protobuf_and_avro_are_translated_into_each_other(broker):
     create(broker, "/schema_registry", {"name": "p", "type": "protobuf", "source": PROTO})
     create(broker, "/schema_registry", {"name": "a", "type": "avro", "source": json.dumps(AVRO)})
@@ -211,6 +212,7 @@ def test_the_configuration_in_the_guide_works_as_pasted(start):
     assert out.message().payload.decode() == guide_blocks("json")[0].strip()
 
 
+@pytest.mark.core_case("True")
 @pytest.mark.config({"node.shards": 2})
 @pytest.mark.parametrize("uses_jq", [False, True])
 def test_sparkplug_aliases_are_resolved_without_a_rule_for_births(broker, uses_jq):
@@ -228,6 +230,7 @@ def test_sparkplug_aliases_are_resolved_without_a_rule_for_births(broker, uses_j
         assert out.payloads(2) == [f"load-{n}=0.5".encode(), f"speed-{n}=1.5".encode()]
 
 
+@pytest.mark.core
 def test_jq_reshapes_a_payload_and_a_bad_program_is_refused(broker):
     broker.expect_log("config_refused")
     create(broker, "/rules", {"id": "mean"} | rule(guide_blocks("sql")[1], "${summary}"))

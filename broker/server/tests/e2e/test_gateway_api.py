@@ -9,7 +9,7 @@ from broker import HOST, free_port, until
 from test_api import api, run
 from test_gateway_stomp import Raw, login, serve
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 
 def test_a_gateway_is_loaded_changed_and_stopped_at_run_time(start):

@@ -29,7 +29,7 @@ from test_gateway_datagrams import (
     subscriber,
 )
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 REFUSED, WILLTOPICREQ, WILLMSGREQ, DISCONNECT = b"\x03\x05\x03", b"\x02\x06", b"\x02\x08", b"\x02\x18"
 PINGRESP = b"\x02\x17"
@@ -202,6 +202,7 @@ def test_the_gateways_disconnect_a_deleted_user(start):
     assert code(observer.receive()) == "5.03"
 
 
+@pytest.mark.core
 def test_an_lwm2m_device_outlives_a_refused_registration(start, tmp_path):
     settings, port = gateway("lwm2m", {"authentication": allow("username == 'a'")})
     broker = start(settings | acl(tmp_path, "deny client deaf subscribe #\nallow all\n") | {"node.shards": 2})

@@ -10,7 +10,7 @@ from broker import DEADLINE, HOST, until
 from datagrams import acl, coap_client, gateway, on_first_node
 from test_cluster import form, reach
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 # libcoap's client reads at most 20,000 bytes from standard input.
 BODY = "".join(f"{number:05}" for number in range(3900))
 
@@ -90,6 +90,7 @@ async def publish_and_observe(peer, base):
         await context.shutdown()
 
 
+@pytest.mark.core
 def test_aiocoap_to_and_from_an_mqtt_client(start):
     settings, port = gateway("coap")
     peer = start(settings).client("peer")
@@ -97,6 +98,8 @@ def test_aiocoap_to_and_from_an_mqtt_client(start):
     asyncio.run(asyncio.wait_for(publish_and_observe(peer, f"coap://{HOST}:{port}"), 2 * DEADLINE))
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_across_a_cluster(start, tmp_path, idle):
     settings, port = gateway("coap")
     nodes = form(on_first_node(start, settings), tmp_path, idle)

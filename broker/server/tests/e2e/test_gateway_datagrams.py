@@ -15,7 +15,7 @@ from broker import HOST, free_port, until
 from raw import DEADLINE
 from test_api import api
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 CONNACK, SUBACK = b"\x03\x05\x00", 0x13
 KEY = "00112233445566778899aabbccddeeff"
@@ -184,6 +184,7 @@ def test_a_stopped_gateway_drops_its_clients_and_starts_again(start):
     exchange(Udp(port), mqtt, "after")
 
 
+@pytest.mark.core
 def test_dtls_with_a_pre_shared_key(start, tmp_path):
     broker, port = serve_psk(start, tmp_path, idle_timeout="3s")
     mqtt = subscriber(broker)

@@ -12,7 +12,7 @@ from datagrams import coap_client, gateway, on_first_node, report
 from test_api import api
 from test_cluster import form, reach
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 SCRIPT = Path(__file__).parent.parent / "mqttjs" / "lwm2m-device.cjs"
 RESOURCES = {3303: {5700: "Float", 5701: "String"}, 3311: {5850: "Boolean", 5851: "Integer"}}
 
@@ -166,6 +166,8 @@ def test_a_bad_definition_names_its_file(idle, tmp_path):
     assert "broken.xml: invalid XML" in idle.log()
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_across_a_cluster(start, device, tmp_path, idle):
     settings, port = gateway("lwm2m")
     nodes = form(on_first_node(start, settings), tmp_path, idle)

@@ -11,7 +11,7 @@ from broker import DEADLINE, HOST, until
 from datagrams import acl, gateway, on_first_node
 from test_cluster import form, reach
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 PREDEFINED = {"predefined": [{"id": 1, "topic": "fixed/1"}, {"id": 2, "topic": "secret"}]}
 
 
@@ -45,6 +45,7 @@ def device():
         each.close()
 
 
+@pytest.mark.core_case("2")
 @pytest.mark.parametrize("shards", [1, 2])
 def test_to_and_from_an_mqtt_client(start, device, shards):
     settings, port = gateway("mqttsn", PREDEFINED)
@@ -179,6 +180,8 @@ def test_a_datagram_right_behind_a_change_of_port_arrives(start, device):
             assert peer.message().payload == bytes([number])
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_across_a_cluster(start, device, tmp_path, idle):
     settings, port = gateway("mqttsn")
     nodes = form(on_first_node(start, settings), tmp_path, idle)

@@ -13,7 +13,7 @@ from broker import HOST, free_port, until
 from raw import DEADLINE, Timeout
 from test_cluster import form
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 LISTENER = "gateway.stomp.listeners.tcp.default"
 CONNECT = b"CONNECT\naccept-version:1.2\n\n\0"
@@ -88,6 +88,7 @@ def exchange(connection, mqtt, **arguments):
         assert "ack" not in frame.headers
 
 
+@pytest.mark.core_case("StompConnection12")
 @pytest.mark.parametrize("kind", [stomp.Connection10, stomp.Connection11, stomp.Connection12])
 def test_each_version_exchanges_messages_with_mqtt(start, kind):
     broker, port = serve(start)
@@ -234,6 +235,8 @@ def test_a_gateway_has_its_own_authenticators_and_shares_the_acl(start, tmp_path
         assert raw.ask(command + b"\ndestination:ok/1\nreceipt:r\n\n\0").startswith("RECEIPT")
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_messages_cross_a_cluster(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle)
     port = free_port()

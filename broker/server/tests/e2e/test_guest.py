@@ -14,7 +14,7 @@ from test_first_day import PAGE, block
 from tour import Tour
 
 # The first test may have to build the guest.
-pytestmark = [pytest.mark.skein, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.skein, pytest.mark.timeout(1800), pytest.mark.packages]
 
 CONFIG = "/etc/skein/skein.conf"
 ALICE = "-u alice -P 'open sesame'"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 GUIDE = Path(__file__).parents[3] / "docs/guide"
 
 

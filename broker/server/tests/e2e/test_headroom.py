@@ -11,7 +11,7 @@ from broker import HOST, free_port, until
 from links import loadgen
 from replicated import form, lose
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 MIB = 1 << 20
 LIMITS = {"node.max_memory": "2GB", "store.max_bytes": "512MB", "store.max_waiting_bytes": "64MB"}
@@ -89,6 +89,8 @@ def test_the_default_limit_of_the_queues_is_within_the_disk_budget(start, budget
     assert 0 < found["queues"][1] < found["disk"][1]
 
 
+@pytest.mark.variant
+@pytest.mark.cluster
 def test_a_cluster_shows_its_fullest_node_and_names_a_dead_one(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, LIMITS)
     for node in nodes:

@@ -12,7 +12,7 @@ from test_api import run
 from test_bridge_dead_letters import REASON, publish, reject_bad
 from test_queues import wait_for_alarm
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 target = test_bridge_http.target
 
 

@@ -4,7 +4,7 @@ import pytest
 
 import wire
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 
 @pytest.mark.parametrize("io", ["auto", "epoll"])

@@ -12,7 +12,7 @@ from replicated import client_led_by, form
 from test_api import api
 from test_cluster_management import stream
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 PERSISTENT = {"session_expiry": 600}
 
@@ -116,6 +116,8 @@ def test_an_unfinished_history_interval_says_how_much_it_covers(broker):
     assert 0 < step["covered"] < step["interval"]
 
 
+@pytest.mark.variant
+@pytest.mark.cluster
 def test_inspection_spans_the_cluster_and_admits_a_dead_node(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, {"mqtt.max_mqueue_len": 5})
     first = nodes[0]

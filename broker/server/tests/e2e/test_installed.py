@@ -9,7 +9,7 @@ import pytest
 from broker import DEADLINE, HOST, binary
 from installation import installed_broker
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.packages]
 
 
 def works(program, folder):

@@ -18,7 +18,7 @@ from test_gateway_mqtt_sn import Device
 from test_listeners import Unix
 from test_process import refused
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 FALLBACK = "io_uring_unavailable"
 
 
@@ -74,6 +74,7 @@ def test_bridge_threads_may_use_every_cpu(broker: Broker) -> None:
     )
 
 
+@pytest.mark.core
 @pytest.mark.config({"node.io": "auto"})
 def test_io_uring_is_the_default(broker):
     require_io_uring()
@@ -156,6 +157,7 @@ def test_forbidden_cpu_affinity_is_a_warning(idle, name):
     idle.stop()
 
 
+@pytest.mark.core
 @pytest.mark.config({"node.io": "epoll", "node.cpus": str(min(os.sched_getaffinity(0))), "node.shards": 1})
 def test_shards_are_pinned_with_epoll(broker):
     assert shard_affinities(broker) == [{min(os.sched_getaffinity(0))}]
@@ -187,6 +189,7 @@ def test_the_cpu_quota_limits_the_shards(idle):
     idle.stop()
 
 
+@pytest.mark.core
 def test_probes_need_no_key(broker):
     assert broker.ask("GET", "/health/live", key="") == "live\n"
     assert broker.ask("GET", "/health/ready", key="") == "ready\n"

@@ -8,7 +8,7 @@ import pytest
 
 from broker import until
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 SHARDS = 8
 
 

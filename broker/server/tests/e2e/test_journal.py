@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 
 def name_as_journal(broker, path):

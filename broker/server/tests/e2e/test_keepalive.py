@@ -22,6 +22,7 @@ def test_silence_ends_the_connection(broker, version, at_most):
         client.quiet()
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("packet", [wire.PING, wire.publish("a", "x"), wire.ack(wire.PUBACK, 9)], ids=["ping", "publish", "puback"])
 def test_any_packet_counts(broker, packet, at_most):
     client = broker.client("c", keep_alive=1)
@@ -57,6 +58,7 @@ def test_a_stalled_packet_ends_the_connection(broker):
     assert "(limit: `mqtt.idle_timeout`" in broker.get("/api/v5/clients/c/why")
 
 
+@pytest.mark.variant
 @pytest.mark.skein
 def test_sockets_are_read_after_a_pause(broker):
     clients = [broker.client(f"c{number}", keep_alive=3) for number in range(20)]
@@ -71,6 +73,7 @@ def test_sockets_are_read_after_a_pause(broker):
         client.expect(wire.PINGRESP)
 
 
+@pytest.mark.variant
 def test_deliveries_do_not_count(broker, at_most):
     """What the client receives does not show that it lives."""
     publisher, client = broker.client("p"), broker.client("c", keep_alive=1)
@@ -88,6 +91,7 @@ def test_deliveries_do_not_count(broker, at_most):
     assert 1.4 <= time.monotonic() - begin <= at_most(4)
 
 
+@pytest.mark.core
 @pytest.mark.config({"mqtt.server_keepalive": "1s"})
 def test_server_keep_alive_is_the_one_that_counts(broker, at_most):
     begin = time.monotonic()

@@ -14,7 +14,7 @@ from broker import HOST, free_port, until
 from test_containers import CHART, ZONE, tool_path
 from transports import ROOT, certificates
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.slow]
 ZONES = {"a-1": "a", "a-2": "a", "a-3": "a", "a-4": "a", "b-1": "b", "c-1": "c"}
 # For a busy machine.
 START_S = 120

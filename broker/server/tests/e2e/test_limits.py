@@ -19,6 +19,7 @@ def size_to(packet_bytes, topic="a", version=wire.V5):
     return whole
 
 
+@pytest.mark.core_case("v5")
 @pytest.mark.config({"mqtt.max_packet_size": "10KB"})
 def test_maximum_packet_size(broker, version):
     bystander, client = broker.client("b", version), broker.client("c", version)
@@ -133,6 +134,7 @@ def test_connect_rate(broker):
     assert 5 <= served <= 7
 
 
+@pytest.mark.core
 @pytest.mark.config({"listeners.tcp.default.messages_rate": "100/s", "listeners.tcp.default.messages_burst": 10})
 def test_messages_rate_holds_back_and_loses_nothing(broker, at_most):
     subscriber, publisher = broker.client("s"), broker.client("p")

@@ -18,7 +18,7 @@ from broker import HOST, free_port, until
 from raw import DEADLINE, Closed, RawClient
 from test_api import api
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 MORE = "listeners.tcp.more"
 
 
@@ -142,6 +142,7 @@ def test_the_limit_on_connections_is_exact(broker):
     until(lambda: denials(broker) == [("", HOST, "tcp:default", 0x97)], "the first is told of at once, and the others later")
 
 
+@pytest.mark.timing
 @pytest.mark.config({"node.shards": 2, "listeners.tcp.default.max_conn_rate": "2/s", "listeners.tcp.default.max_conn_burst": 5})
 def test_the_rate_of_connections_is_kept(broker):
     begun, let_in = time.monotonic(), 0

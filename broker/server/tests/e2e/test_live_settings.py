@@ -9,7 +9,7 @@ from broker import HOST, free_port, until
 from raw import RawClient
 from test_api import run
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 KEPT = {"clean": False, "props": {"session_expiry": 1000}}
 
 
@@ -21,6 +21,7 @@ def check(broker):
     return broker.cli("config", "check", str(broker.config_file())).stdout
 
 
+@pytest.mark.core
 @pytest.mark.config({"node.shards": 2})
 def test_a_reload_applies_to_new_connections_and_keeps_the_others(broker):
     old, watcher = broker.client("old"), broker.client("watcher")

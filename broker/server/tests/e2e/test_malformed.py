@@ -183,6 +183,7 @@ def unharmed(bystander, old):
         assert client.message().payload == b"still here"
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("name", AFTER_CONNECT)
 def test_after_connect(crowd, name):
     broker, *others = crowd

@@ -13,7 +13,7 @@ import wire
 from broker import binary, until
 from test_api import api, run
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 BAD_USER_NAME_OR_PASSWORD, BANNED, ADMINISTRATIVE_ACTION = 0x86, 0x8A, 0x98
 USERS = "/authentication/password_based:built_in_database/users"
 
@@ -34,6 +34,7 @@ def add(broker, name, password, *more):
     return subprocess.run(command, input=password, capture_output=True, text=True, cwd=broker.folder, timeout=20)
 
 
+@pytest.mark.core
 def test_users_come_and_go(broker):
     refused = {"code": BAD_USER_NAME_OR_PASSWORD, "user": "alice", "password": b"open sesame"}
     broker.dial().connect("c", **refused)
@@ -76,6 +77,7 @@ def test_users_of_an_earlier_build_are_there(idle):
         idle.terminate()
 
 
+@pytest.mark.variant
 def test_many_users_are_taken_over_and_given_back(broker):
     digest = "cc0c19e7e854dad3a1ac59d270a830024c7d2efa248ea80d0a27223f30bbf504"
     table = broker.folder / "users.csv"
@@ -140,6 +142,7 @@ def cpu_ticks(broker) -> int:
     return sum(map(int, Path(f"/proc/{broker.process.pid}/stat").read_text().rpartition(")")[2].split()[11:13]))
 
 
+@pytest.mark.variant
 def test_nobody_waits_for_passwords_that_are_hashed(broker, timed):
     add(broker, "alice", "open sesame")
     table = broker.folder / "users.csv"

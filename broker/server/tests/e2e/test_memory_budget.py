@@ -147,12 +147,14 @@ def test_a_request_beyond_the_budget_is_refused(broker, kind):
     broker.client("new")
 
 
+@pytest.mark.variant
 @pytest.mark.config({"node.max_memory": "64MB", "rewrite": rewrite_rules(4)})
 def test_large_patterns_load_at_startup_and_do_not_block_other_changes(broker):
     broker.expect_log("Memory is near")
     broker.ask("PUT", "/api/v5/configs", {"mqtt.max_topic_levels": 20}, timeout=120)
 
 
+@pytest.mark.cluster
 def test_a_node_with_little_memory_applies_what_the_cluster_has_committed(start, tmp_path, idle):
     def settings(index):
         return {"node.max_memory": ["2GB", "64MB"][index], "cluster.failover_timeout": LONG_FAILOVER_TIMEOUT}
@@ -167,6 +169,7 @@ def test_a_node_with_little_memory_applies_what_the_cluster_has_committed(start,
     until(lambda: "regex_extract" in small.get("/api/v5/configs"), "the small node has the change", 60, pause=0.2)
 
 
+@pytest.mark.variant
 @pytest.mark.config({"node.max_memory": "64MB"})
 def test_a_reload_of_the_files_is_not_refused_for_lack_of_memory(broker):
     broker.expect_log("Memory is near")

@@ -15,7 +15,7 @@ from databases import SECRET, Server
 from raw import RawClient
 from reservations import DEFAULT_API_PORT, PORTS
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 
 def skein(folder, *arguments, **variables):
@@ -211,6 +211,7 @@ def test_a_dead_uplink_does_not_stop_local_clients(start, tmp_path):
     until(lambda: broker.counter("messages.discarded.buffer_full"), "the buffer has overflowed")
 
 
+@pytest.mark.core
 def test_an_emqx_configuration_keeps_its_users_and_rules(start, tmp_path):
     port, etc = free_port(), tmp_path / "etc"
     etc.mkdir()
@@ -239,6 +240,7 @@ def test_nothing_is_printed_if_a_restriction_would_be_lost(tmp_path):
     assert (done.returncode, done.stdout) == (1, "") and "error: plugin:" in done.stderr
 
 
+@pytest.mark.core
 def test_a_translation_that_would_not_start_is_printed_and_fails(tmp_path):
     (tmp_path / "m.conf").write_text("listener 1883\npassword_file gone\n")
     done = skein(tmp_path, "config", "migrate", "--from", "mosquitto", "m.conf")

@@ -22,7 +22,7 @@ from databases import Server
 from raw import RawClient
 from seeds import SEED
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 FIRST_SEEDS, FURTHER_SEEDS = range(SEED, SEED + 4), range(SEED + 4, SEED + 100)
 LOGINS = {

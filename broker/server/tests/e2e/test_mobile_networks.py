@@ -22,7 +22,7 @@ from machine import require_open_files
 from raw import RawClient
 from test_queues import MB, memory
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 # Each test has its own network namespace, where every port is free.
 PORTS = {"tcp": 1883, "ssl": 8883, "ws": 8083, "quic": 14567}
@@ -255,6 +255,7 @@ def adapts_to_an_idle_timeout(bridge: Bridge) -> None:
     until(lambda: is_steady(bridge.connections, 5), "a connection outlasts the idle timeout", 60)
 
 
+@pytest.mark.variant
 def test_a_quic_bridge_is_quiet_and_notices_a_dead_link(new_link, start):
     usual, impatient, full = PORTS["quic"], 14568, 14569
     settings = dict(BUSY_MACHINE)
@@ -318,6 +319,7 @@ def broadcast(broker: Broker, link: Link, kind: str, devices: int) -> tuple[int,
     return before, peak
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("kind", PORTS)
 def test_a_broadcast_is_not_copied_for_each_device(new_link, start, kind):
     broker = start_cloud(start, BUSY_MACHINE | {"node.max_memory": "500MB"})

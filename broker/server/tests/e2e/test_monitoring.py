@@ -24,7 +24,7 @@ from broker import HOST, free_port, until
 from test_access import Files
 from unpacked import program
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 SHIPPED = Path(__file__).parents[3] / "docs" / "observability"
 
 
@@ -183,6 +183,7 @@ def test_figures_need_a_key_unless_somebody_said_otherwise(start):
     assert code(closed, None) == 200
 
 
+@pytest.mark.core_case("plain")
 @pytest.mark.parametrize("form", ["datadog", "plain"])
 def test_a_statsd_server_is_told_what_has_come(start, form):
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
@@ -250,6 +251,7 @@ class Taker(BaseHTTPRequestHandler):
         pass
 
 
+@pytest.mark.core
 def test_a_collector_is_told_figures_and_log_records(start):
     collector = Collector()
     try:

@@ -8,7 +8,7 @@ import pytest
 import wire
 from broker import until
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 NODE = "skein@127.0.0.1"
 
 
@@ -20,6 +20,7 @@ def rise(broker, names, action):
     return {name: broker.counter(name) - before[name] for name in names}
 
 
+@pytest.mark.core
 @pytest.mark.config({"node.shards": 1})
 def test_status(broker):
     broker.client("c")
@@ -37,6 +38,7 @@ def test_unknown_path(broker):
     assert error.value.code == 404
 
 
+@pytest.mark.core
 def test_metrics_are_well_formed(broker):
     seen = set()
     for line in broker.get("/metrics").splitlines():
@@ -128,6 +130,7 @@ def test_the_state_of_the_process(broker):
     assert any(name.startswith("skein_info{") for name in metrics)
 
 
+@pytest.mark.core
 @pytest.mark.config({"sys_topics.sys_msg_interval": "1s", "sys_topics.sys_heartbeat_interval": "1s"})
 def test_sys_topics(broker):
     client = broker.client("c")
@@ -159,6 +162,7 @@ def test_nodes_and_version_are_retained(broker):
     assert broker.counter("retained.count") == 0, "the operator's limits are for clients"
 
 
+@pytest.mark.core
 def test_sys_topics_are_not_matched_by_root_wildcards(start):
     broker = start({"sys_topics.sys_msg_interval": "1s"})
     client, other = broker.client("c"), broker.client("other")

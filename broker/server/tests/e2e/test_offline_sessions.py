@@ -12,7 +12,7 @@ from bridges import call, ok
 from broker import Broker, until
 from replicated import PERSISTENT
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 
 TWO_SHARDS = {"node.shards": 2}
 
@@ -163,6 +163,8 @@ def test_imported_messages_are_durable_and_reach_no_rule_or_subscriber(broker):
     assert listed(broker, "delayed")["later"] == "x"
 
 
+@pytest.mark.variant
+@pytest.mark.cluster
 def test_imports_reach_their_leaders_and_survive_a_lost_node(start, tmp_path, idle):
     nodes = replicated.form(start, tmp_path, idle, {"broker.emqx_compatibility": True})
     replicated.wait_until_serving(nodes)
@@ -193,6 +195,7 @@ def test_imports_reach_their_leaders_and_survive_a_lost_node(start, tmp_path, id
         assert replicated.collect(nodes[1], name, 3) == ["a", "b", "c"]
 
 
+@pytest.mark.cluster
 def test_imports_wait_for_their_leaders(start: Callable[..., Broker], tmp_path: Path, idle: Broker) -> None:
     nodes = replicated.form(start, tmp_path, idle, {"cluster.session_wait": "25s"})
     replicated.lose(nodes[2])
@@ -205,6 +208,7 @@ def test_imports_wait_for_their_leaders(start: Callable[..., Broker], tmp_path: 
         assert ok(nodes[1], "GET", f"/clients/{name}")["mqueue_len"] == 1
 
 
+@pytest.mark.cluster
 def test_sessions_are_found_during_a_failover(start: Callable[..., Broker], tmp_path: Path, idle: Broker) -> None:
     # A request that waited for this long would time out.
     nodes = replicated.form(start, tmp_path, idle, {"cluster.session_wait": "10m"})
@@ -231,6 +235,7 @@ def test_sessions_are_found_during_a_failover(start: Callable[..., Broker], tmp_
     assert statuses == [200] * len(names) + [404] * len(unknown)
 
 
+@pytest.mark.cluster
 def test_a_session_without_a_leader_is_unavailable(start: Callable[..., Broker], tmp_path: Path, idle: Broker) -> None:
     alone, *others = nodes = replicated.form(start, tmp_path, idle, {"cluster.session_wait": "3s"})
     name = replicated.client_led_by(nodes, others[0])

@@ -14,7 +14,7 @@ import wire
 from broker import binary, until
 from test_api import api, run
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 
 def test_what_happened_outlasts_the_process(broker):
@@ -68,6 +68,7 @@ def test_an_alarm_tells_of_clients_that_are_slow_for_long(broker):
     assert broker.counter("congested_connections.count") == 1
 
 
+@pytest.mark.core
 @pytest.mark.config({"node.shards": 2, "mqtt.max_mqueue_len": 2})
 def test_why_a_client_gets_nothing(broker):
     client = broker.client("c", props={"session_expiry": 100})
@@ -83,6 +84,7 @@ def test_why_a_client_gets_nothing(broker):
     assert "None of its 1 subscriptions matches" in run(broker, "why", "c", "b")
 
 
+@pytest.mark.core
 @pytest.mark.config({"node.shards": 2})
 def test_packets_are_written_down(broker):
     run(broker, "trace", "start", "t1", "--topic", "a/+", "--payload", "text")

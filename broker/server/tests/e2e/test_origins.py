@@ -178,6 +178,7 @@ def test_a_replay_knows_the_publisher_of_every_origin_after_a_restart(broker):
     assert rows["api"][0] == api["id"]
 
 
+@pytest.mark.stable_cluster
 def test_in_a_cluster_a_message_keeps_its_id_and_its_publisher(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, SMALL)
     declare(nodes[0])

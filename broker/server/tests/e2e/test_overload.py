@@ -60,6 +60,7 @@ SETTINGS = {
 }
 
 
+@pytest.mark.timing
 def test_an_overloaded_shard_refuses_newcomers_until_it_keeps_up(start):
     port, secured = free_port(), []
     broker = start(SETTINGS | transports.settings("ssl", port))

@@ -15,7 +15,7 @@ from broker import Broker
 from installation import built_packages, installed_broker, prepare_tour
 from test_installed import serves, works
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.packages]
 ROOT = Path(__file__).parents[4]
 
 # Its makers have no address for mail.

@@ -10,7 +10,7 @@ import pytest
 import transports
 from broker import HOST, binary, free_port
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 PAGES = ["broker/docs/guide/listeners.md"]
 USUAL = {"tcp": 1883, "ssl": 8883, "ws": 8083, "wss": 8084, "quic": 14567}
 

@@ -84,6 +84,7 @@ def connect(broker):
         client.client.loop_stop()
 
 
+@pytest.mark.core_case("v5-2")
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_publish_and_subscribe(connect, version, qos):
     subscriber, publisher = connect("s", version), connect("p", version)

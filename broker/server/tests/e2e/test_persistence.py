@@ -10,7 +10,7 @@ from broker import Broker, until
 from test_process import refused
 from test_session import kept
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 LOST = pytest.mark.parametrize("lost", [True, False], ids=["killed", "stopped"])
 
 
@@ -32,6 +32,7 @@ def end(broker, lost):
         assert broker.terminate() == 0, broker.log()
 
 
+@pytest.mark.core_case("v5-killed")
 @LOST
 def test_sessions_and_what_waits_for_them(broker, version, lost):
     client = broker.client("s", version, **kept(version))
@@ -82,6 +83,7 @@ def test_a_session_that_is_connected(broker, lost):
     client.quiet()
 
 
+@pytest.mark.core_case("killed")
 @LOST
 def test_a_qos_2_message_comes_once(broker, lost):
     client = broker.client("s", **kept(wire.V5))

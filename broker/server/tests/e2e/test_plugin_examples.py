@@ -14,7 +14,7 @@ from plugins import subscriber
 from test_api import run
 from transports import ROOT
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration, pytest.mark.slow]
 
 GUIDE = ROOT / "broker/docs/guide/plugins.md"
 

@@ -18,7 +18,7 @@ from test_cluster import form
 from test_cluster_management import join, settle
 from transports import ROOT
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 ALL_TOPICS = {"publish": ["#"]}
 
@@ -104,6 +104,7 @@ def test_a_package_is_refused_with_the_reason(broker):
     assert call(broker, "GET", f"/plugin_packages/{stored(broker)[0].name[:64]}")[0] == 404
 
 
+@pytest.mark.core
 def test_publish_hooks_change_drop_publish_count_and_log_in_their_order(broker):
     running(broker, "a", hooks=ALL_TOPICS, mark="a")
     running(broker, "b", hooks=ALL_TOPICS, mark="b")
@@ -183,6 +184,7 @@ def test_a_plugin_guards_the_broker_from_its_first_client_after_a_restart(broker
     assert run(broker, "plugins", "list").splitlines()[1].split()[:3] == ["guest", "1.0.0", "running"]
 
 
+@pytest.mark.core
 def test_events_and_sql_functions_reach_a_plugin(broker):
     client = subscriber(broker)
     running(broker, hooks={"events": ["client.connected"]}, functions=["echo"])
@@ -208,6 +210,7 @@ def test_a_change_that_does_not_start_leaves_the_running_plugin(broker):
     assert (echo(client), len(stored(broker))) == (b"C!", 1)
 
 
+@pytest.mark.cluster
 def test_an_install_and_an_upgrade_reach_all_nodes_and_those_that_join_later(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle)
     settle(*nodes)

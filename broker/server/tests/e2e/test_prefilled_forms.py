@@ -12,7 +12,7 @@ from bridges import ok
 from broker import Broker
 from test_access import token
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 PREFILLED = Path(__file__).parents[3] / "dashboard/web/src/pages/access/prefilled.snap"
 PATHS = {"authenticators": "/authentication", "sources": "/authorization/sources"}
 NOT_AUTHORIZED = 0x87

@@ -17,7 +17,7 @@ from raw import Closed, Timeout
 from transports import certificates
 from wire import Will
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 SIGNALS = pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT], ids=["term", "int"])
 
 
@@ -32,6 +32,7 @@ def refused(broker, *sentences):
         assert sentence in log, log
 
 
+@pytest.mark.core_case("int")
 @SIGNALS
 def test_graceful_stop(broker, number):
     five, old = broker.client("five"), broker.client("old", wire.V311)
@@ -192,6 +193,7 @@ def test_data_dir_that_cannot_be_made(idle):
     refused(idle, "/proc/nowhere")
 
 
+@pytest.mark.core
 def test_config_check(idle):
     ran = idle.cli("config", "check", str(idle.config_file()))
     assert ran.returncode == 0, ran
@@ -216,6 +218,7 @@ def test_config_show_names_the_origin(idle):
     assert any("mqtt.max_inflight = 7" in line and "skein.conf" in line for line in text.splitlines())
 
 
+@pytest.mark.core
 def test_environment_overrides_the_file(start):
     broker = start({"mqtt.max_qos_allowed": 0}, {"SKEIN__MQTT__MAX_QOS_ALLOWED": "1"})
     assert broker.client("c").connack.get("maximum_qos") == 1
@@ -231,6 +234,7 @@ def test_version(idle):
     assert ran.returncode == 0 and ran.stdout.startswith("skein ")
 
 
+@pytest.mark.serial
 def test_runs_without_any_configuration(tmp_path):
     """It serves loopback only, and says so."""
     with socket.socket() as probe:

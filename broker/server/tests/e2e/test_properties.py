@@ -8,6 +8,7 @@ import wire
 from broker import until
 
 
+@pytest.mark.core
 def test_properties_pass_unchanged(broker):
     client = broker.client("c")
     client.subscribe(("a", 1))
@@ -71,6 +72,7 @@ def test_message_expiry_passes_when_delivered_at_once(broker):
     assert client.message().get("message_expiry") in (49, 50)
 
 
+@pytest.mark.core
 def test_topic_alias_from_the_client(broker):
     subscriber, publisher = broker.client("s"), broker.client("p")
     subscriber.subscribe(("a/#", 1))

@@ -14,7 +14,7 @@ from backends import Http
 from broker import until
 from test_api import api
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 BAD_USER_NAME_OR_PASSWORD, SERVER_UNAVAILABLE = 0x86, 0x88
 
 
@@ -47,6 +47,7 @@ class Issuer:
         return f"{signed}.{encode(r.to_bytes(32, 'big') + s.to_bytes(32, 'big'))}".encode()
 
 
+@pytest.mark.core
 def test_keys_are_fetched_and_kept(start):
     issuer = Issuer()
     issuer.change("first")

@@ -65,6 +65,7 @@ def test_qos2_packet_id_is_free_after_pubcomp(broker):
     assert subscriber.payloads(2) == [b"1", b"2"]
 
 
+@pytest.mark.core_case("v5")
 def test_qos2_without_duplicates_across_reconnect(broker, version):
     subscriber = broker.client("s", version)
     subscriber.subscribe(("once", 2))
@@ -83,6 +84,7 @@ def test_qos2_without_duplicates_across_reconnect(broker, version):
     assert subscriber.payloads(2) == [b"1", b"2"]
 
 
+@pytest.mark.core_case("v5")
 def test_unacknowledged_are_resent_in_order_with_dup(broker, version):
     kept = dict(clean=False, props={"session_expiry": 300}) if version == wire.V5 else dict(clean=False)
     subscriber, publisher = broker.client("s", version, **kept), broker.client("p", version)

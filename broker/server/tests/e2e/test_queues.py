@@ -11,7 +11,7 @@ from broker import until
 from raw import Closed
 from test_api import api, run
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 
 STORED = {"session_expiry": 3600}
 MB = 1 << 20
@@ -43,6 +43,7 @@ def wait_for_alarm(broker, name):
     assert re.search(rf"WARN.*{name}", broker.log())
 
 
+@pytest.mark.core
 def test_an_offline_session_gets_all_that_was_acknowledged(broker):
     offline(broker, "away", "t")
     broker.client("p").publish_many(numbered("t", 5000))
@@ -80,6 +81,7 @@ def test_a_slow_consumer_is_told_and_so_is_the_operator(broker):
     wait_for_alarm(broker, "messages_dropped")
 
 
+@pytest.mark.core
 @pytest.mark.config({"mqtt.max_mqueue_len": 100})
 def test_an_explicit_length_drops_the_oldest_and_raises_the_alarm(broker):
     offline(broker, "away", "t")
@@ -99,6 +101,7 @@ def test_a_full_queue_can_refuse_the_publisher(broker):
     assert numbers(broker.client("away", clean=False, props=STORED), 3) == [0, 1, 2]
 
 
+@pytest.mark.variant
 def test_returning_sessions_share_the_bodies_that_they_read(broker):
     for number in range(100):
         offline(broker, f"device{number}", "firmware")
@@ -151,6 +154,7 @@ def test_clients_cannot_grow_the_broker_beyond_its_budget(broker, grow):
     wait_for_alarm(broker, "memory_limit")
 
 
+@pytest.mark.variant
 @pytest.mark.config({"node.max_memory": "200MB"})
 def test_the_broker_sheds_the_largest_sessions_and_takes_clients_again(broker):
     grow_until_refused(broker, queue_much)
@@ -159,6 +163,7 @@ def test_the_broker_sheds_the_largest_sessions_and_takes_clients_again(broker):
     until(lambda: serves_a_new_client(broker), "a new client is served", 60, pause=0.2)
 
 
+@pytest.mark.variant
 @pytest.mark.config({"node.max_memory": "200MB"})
 def test_an_idle_broker_takes_clients_again_when_those_that_held_its_memory_have_gone(broker):
     grow_until_refused(broker, send_half_packets)

@@ -17,7 +17,7 @@ from seeds import SEED
 from raw import Closed, RawClient
 from test_listeners import reload
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 PATH = "listeners.quic.default"
 DONE, STREAM_LOST, OVERLOADED, STREAM_FAULT, DENIED = range(5)
@@ -57,6 +57,7 @@ def listening(request, start):
     return Listening(start, {"mqtt.max_packet_size": "4MB"}, shards=request.param)
 
 
+@pytest.mark.core_case("three_shards-v5")
 def test_all_qualities_of_service_both_ways(listening, version):
     clients = [listening.client(f"client-{number}", version) for number in range(6)]
     for number, client in enumerate(clients):
@@ -137,6 +138,7 @@ def test_another_port_is_the_same_connection(listening):
     assert listening.broker.counter("client.moved") == 15
 
 
+@pytest.mark.variant
 def test_a_client_moves_in_the_middle_of_a_large_message(listening):
     client = listening.client("mover")
     client.subscribe(("big", 1))
@@ -152,6 +154,7 @@ def test_a_client_moves_in_the_middle_of_a_large_message(listening):
     assert [packet.payload for packet in packets if packet.kind == wire.PUBLISH] == [payload]
 
 
+@pytest.mark.variant
 def test_a_client_that_does_not_read_holds_back_nobody_else(start):
     more = {"listeners.quic.default.tcp_options.high_watermark": "64KB", "mqtt.max_mqueue_len": 100_000}
     listening = Listening(start, more)

@@ -14,7 +14,7 @@ from test_guide_examples import block
 from test_listeners import reload
 from test_quic import DENIED, PATH, Listening
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 
 @pytest.fixture
@@ -40,6 +40,7 @@ def nginx(tmp_path):
             process.kill()
 
 
+@pytest.mark.stable_cluster
 def test_in_a_cluster_a_connection_continues_through_every_node(nginx, start, tmp_path, idle):
     front, back = nginx
     rules = {f"{PATH}.access_rules": ["deny 127.0.0.9", "allow all"]}

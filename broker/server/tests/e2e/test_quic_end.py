@@ -9,7 +9,7 @@ import transports
 from broker import free_port
 from test_quic import DONE, Listening
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 
 def test_slow_clients_are_told_too_when_the_broker_stops(idle):

@@ -10,7 +10,7 @@ from broker import until
 from raw import RawClient
 from test_quic import Listening, listening
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 
 class Several:
@@ -52,6 +52,7 @@ def test_answers_and_messages_stay_on_their_stream(listening, version):
     several.first.quiet()
 
 
+@pytest.mark.variant
 def test_many_messages_at_once_on_all_streams(listening):
     several, sink = Several(listening, "several"), listening.client("sink")
     sink.subscribe(("#", 1))
@@ -281,6 +282,7 @@ def test_a_client_that_allows_no_streams_gets_messages_where_it_subscribed(liste
     assert several.connection.opened() == []
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("qos, expiry", [(0, 0), (1, 0), (2, 0), (1, 100)], ids=["qos0", "qos1", "qos2", "stored"])
 def test_a_stream_that_is_not_read_delays_no_other(start, qos, expiry, at_most):
     listening = Listening(start)

@@ -6,7 +6,7 @@ from aioquic.tls import CipherSuite
 import quic
 from test_quic import PATH, Listening
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 SHORT, LONG, CHACHA = CipherSuite.AES_128_GCM_SHA256, CipherSuite.AES_256_GCM_SHA384, CipherSuite.CHACHA20_POLY1305_SHA256
 

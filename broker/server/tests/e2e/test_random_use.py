@@ -17,14 +17,19 @@ DURATION_S = float(os.environ.get("E2E_RANDOM_SECONDS") or 180)
 # Every wait has a deadline of its own, which names what hangs.
 SEED_TIMEOUT_S = 900
 NODES = {"one_node": 1, "three_nodes": 3}
-pytestmark = [pytest.mark.skein, pytest.mark.parametrize("layout", NODES)]
+pytestmark = pytest.mark.skein
 
 
+@pytest.mark.parametrize(
+    "layout", ["one_node", pytest.param("three_nodes", marks=[pytest.mark.cluster, pytest.mark.variant])]
+)
 @pytest.mark.timeout(SEED_TIMEOUT_S)
 def test_one_seed(tmp_path, layout):
     run(tmp_path, layout, SEED)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("layout", ["one_node", pytest.param("three_nodes", marks=pytest.mark.cluster)])
 @pytest.mark.timeout(DURATION_S + SEED_TIMEOUT_S)
 def test_further_seeds(tmp_path, layout):
     deadline = time.monotonic() + DURATION_S

@@ -13,7 +13,7 @@ from broker import HOST, free_port, until
 from databases import PASSWORDS, SECRET, Server, hashed
 from test_databases import BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, SERVER_UNAVAILABLE, code
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 TLS = pytest.mark.parametrize("tls", [False, True], ids=["plain", "tls"])
 # The permissions that the guide lists.
 READER = f'user skein on ">{SECRET}" ~mqtt_* +@read +@connection +cluster|slots'
@@ -122,6 +122,7 @@ def test_sentinel_failover_is_followed(node: Start, start: Callable, tls: bool) 
     until(lambda: code(broker, "bob") == 0, "the new master is used", 60, pause=0.2)
 
 
+@pytest.mark.variant
 def test_a_master_that_is_replaced_while_it_runs_is_left(node: Start, start: Callable) -> None:
     old, new = node(READER), node(READER)
     old.add_user("alice")
@@ -188,6 +189,7 @@ def test_a_cluster_is_followed_through_resharding(node: Start, start: Callable, 
     until(lambda: "redis_type = cluster" in single.log(), "the log names the key to set")
 
 
+@pytest.mark.variant
 def test_a_server_that_is_not_ready_counts_as_down(node: Start, start: Callable, tmp_path) -> None:
     (tmp_path / "users").write_text("carol:$plain$c\n")
     with socket.create_server((HOST, 0)) as silent_master:

@@ -8,7 +8,7 @@ import pytest
 from broker import HOST
 from test_browser import NAMES
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 
 def test_a_browser_shows_the_reference_without_credentials(broker, tmp_path):

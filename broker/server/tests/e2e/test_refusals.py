@@ -19,7 +19,7 @@ from test_gateway_datagrams import KEY, Dtls, Udp, connect, psk, serve_psk
 from test_quic import Listening
 from test_tls import Tls
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 
 PREFIX = "connection.refused."
 MALFORMED = b"\x10\x10\0\4MQTT\4\3\0\0\0\4edge"
@@ -67,6 +67,7 @@ def behind_proxy(start, more):
     return start(settings | more), ports
 
 
+@pytest.mark.core
 def test_each_failure_has_one_cause_and_the_address_behind_the_proxy(start):
     limits = {"mqtt.max_clientid_len": 30, "mqtt.max_packet_size": "2KB", "listeners.tcp.default.mqtt_versions": "5.0"}
     broker, ports = behind_proxy(start, limits)
@@ -200,6 +201,8 @@ def test_logins_that_a_gateway_rejects_itself(start):
     assert counts(broker) == {"malformed_connect": 3}
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_any_node_finds_the_refusals_of_all(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, {})
     attempt(nodes[1].address[1], MALFORMED)

@@ -18,7 +18,7 @@ from test_installed import serves
 from test_package import ROOT, run
 from test_stored_formats import assert_filled, assert_level_2_records, assert_level_4_records, fill, standalone
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.packages]
 target = test_bridge_http.target
 VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}

@@ -14,7 +14,7 @@ import transports
 from bridges import ok, rule
 from broker import HOST, binary, free_port, until
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 NOT_AUTHORIZED = 0x87
 
 

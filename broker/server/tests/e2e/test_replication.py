@@ -26,7 +26,7 @@ from replicated import (
 from test_cluster_management import group, settle
 from test_queues import wait_for_alarm
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 
 SESSION_TAKEN_OVER = 0x8E
 QUOTA_EXCEEDED = 0x97
@@ -232,6 +232,7 @@ def test_sessions_survive_a_pause_of_one_node_and_a_crash_of_all(nodes):
         load.audit()
 
 
+@pytest.mark.variant
 def test_a_lost_node_causes_wills_only_for_the_devices_that_stay_away(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, {"cluster.will_grace": "8s"}, shards=(1, 1, 1))
     kept, _, lost = nodes
@@ -282,6 +283,7 @@ def test_a_minority_refuses_until_a_majority_is_back(start, tmp_path, idle):
         assert client.resumed and client.message().payload == b"before"
 
 
+@pytest.mark.stable_cluster
 def test_a_client_id_has_one_connection_in_the_cluster(nodes):
     name = client_led_by(nodes, nodes[0])
     previous = nodes[1].client(name)

@@ -7,7 +7,7 @@ from broker import until
 from replicated import connect, form, join
 from test_replication import Load, crash
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 
 
 def test_a_restarted_and_a_new_node_get_partitions_under_load(start, tmp_path, idle):

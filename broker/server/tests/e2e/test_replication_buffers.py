@@ -10,7 +10,7 @@ from test_api import run
 from test_bridge_dead_letters import LETTERS, payloads, reject_bad
 from test_bridge_http import ACTION, SELECT, bridge
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 target = test_bridge_http.target
 
 QUOTA_EXCEEDED = 0x97
@@ -50,7 +50,9 @@ def await_total(nodes, metric, total):
     until(lambda: sum(share(node, metric) for node in nodes) == total, f"{metric} is {total}", 40, 0.1)
 
 
-@pytest.mark.parametrize("remove", [lose, lambda node: node.terminate()], ids=["lost", "stopped"])
+@pytest.mark.parametrize(
+    "remove", [lose, pytest.param(lambda node: node.terminate(), marks=pytest.mark.variant)], ids=["lost", "stopped"]
+)
 def test_a_backlog_outlives_its_node(nodes, target, remove):
     bridge(nodes[0], target)
     sent = publish(nodes, range(5))
@@ -66,6 +68,7 @@ def test_a_backlog_outlives_its_node(nodes, target, remove):
     assert_delivered(target, sent)
 
 
+@pytest.mark.variant
 def test_a_stopping_node_hands_over_the_disconnect_events_of_its_clients(nodes, target):
     connector(nodes[0], "http", {"url": target.url})
     action(nodes[0], "http", {"body": "${clientid}"})
@@ -78,6 +81,7 @@ def test_a_stopping_node_hands_over_the_disconnect_events_of_its_clients(nodes, 
     assert_delivered(target, names)
 
 
+@pytest.mark.variant
 def test_an_evacuated_node_stops_sending_what_it_has_read(nodes, target):
     target.status = lambda _: 503
     target.start()
@@ -94,6 +98,7 @@ def test_an_evacuated_node_stops_sending_what_it_has_read(nodes, target):
     assert sorted(body.decode() for body in target.bodies(len(sent))) == sorted(sent)
 
 
+@pytest.mark.variant
 def test_dead_letters_outlive_their_node_and_requests_cover_all_nodes(nodes, target):
     reject_bad(nodes[0], target, {"hold_after_rejections": 0})
     sent = publish(nodes, range(3), "bad")
@@ -123,6 +128,7 @@ def test_dead_letters_outlive_their_node_and_requests_cover_all_nodes(nodes, tar
     assert_delivered(target, kept)
 
 
+@pytest.mark.variant
 def test_a_full_share_refuses_on_other_nodes_and_a_deleted_action_leaves_nothing(nodes, target):
     connector(nodes[0], "http", {"url": target.url})
     action(nodes[0], "http", {"body": "${payload}"}, options={"max_buffer_bytes": "8KB"})
@@ -143,6 +149,7 @@ def test_a_full_share_refuses_on_other_nodes_and_a_deleted_action_leaves_nothing
     assert target.bodies(1) == [b"new"]
 
 
+@pytest.mark.variant
 def test_the_records_of_a_standalone_broker_are_delivered_once_it_is_a_cluster_node(broker, tmp_path, target):
     reject_bad(broker, target, {"hold_after_rejections": 0})
     rejected = publish([broker], range(1), "bad")

@@ -23,7 +23,7 @@ from replicated import (
     wait_until_serving,
 )
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 SMALL = {"cluster.partitions": 12}
 WARNINGS = "damaged|store_mending|store_unreadable|store_failed|disk_failed|shard_halted|under_replicated"
 # One in each partition, so that every leader reads a queue.

@@ -32,7 +32,7 @@ from test_backup import data
 from test_persistence import end
 from test_replication_recovery import wait_for_recovery
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 target = test_bridge_http.target
 
 
@@ -53,7 +53,13 @@ def drain(node, client_id, count, **arguments):
 
 
 @pytest.mark.parametrize(
-    ("release", "more"), [("0.1.0", SMALL), ("0.2.0", SMALL), ("0.2.0", {})], ids=["0.1.0", "0.2.0", "defaults"]
+    ("release", "more"),
+    [
+        pytest.param("0.1.0", SMALL, marks=pytest.mark.variant),
+        ("0.2.0", SMALL),
+        pytest.param("0.2.0", {}, marks=pytest.mark.slow),
+    ],
+    ids=["0.1.0", "0.2.0", "defaults"],
 )
 def test_the_directories_of_a_released_cluster_open_whole(start, tmp_path, target, release, more):
     target.start()
@@ -88,6 +94,7 @@ def test_the_directories_of_a_released_cluster_open_whole(start, tmp_path, targe
         assert sorted(target.bodies(4)) == [b"0", b"1", b"2", b"new"]
 
 
+@pytest.mark.slow
 def test_an_interrupted_upgrade_waits_for_every_node_and_repeats_nothing(start, tmp_path):
     settings = [it | SMALL | {"cluster.session_wait": "3s"} for it in old_cluster.unpack("0.1.0", tmp_path, None)]
     nodes = [start_old(start, it) for it in settings[:2]]
@@ -124,6 +131,7 @@ def archive(node):
     return str(shutil.move(node.folder / "data/archives" / name, node.folder))
 
 
+@pytest.mark.variant
 def test_archives_of_all_replicas_restore_a_cluster_or_a_single_broker(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, SMALL)
     devices = fill(nodes[0])
@@ -148,6 +156,7 @@ def test_archives_of_all_replicas_restore_a_cluster_or_a_single_broker(start, tm
     assert_state(idle.start(), devices, ["1", "2"])
 
 
+@pytest.mark.variant
 def test_a_repaired_or_restored_node_brings_nothing_back_into_a_healthy_cluster(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, SMALL)
     devices, node = fill(nodes[0]), nodes[2]
@@ -164,6 +173,7 @@ def test_a_repaired_or_restored_node_brings_nothing_back_into_a_healthy_cluster(
     assert_state(node, devices, ["2"])
 
 
+@pytest.mark.slow
 def test_the_copies_return_when_every_replica_has_lost_data(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, SMALL)
     devices = fill(nodes[0])
@@ -177,6 +187,7 @@ def test_the_copies_return_when_every_replica_has_lost_data(start, tmp_path, idl
     assert_state(nodes[0], devices, ["1"])
 
 
+@pytest.mark.variant
 def test_a_standalone_broker_becomes_a_node_with_its_data(broker):
     devices = fill(broker)
     end(broker, False)
@@ -201,6 +212,7 @@ def test_nodes_without_a_store_replicate_in_memory(start, tmp_path, idle):
     assert not any((it.folder / "data" / name).exists() for it in nodes for name in ("store", "CURRENT"))
 
 
+@pytest.mark.slow
 def test_two_recovered_sides_keep_their_common_stream_messages_once(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, SMALL | {"cluster.recover_after": "1s"}, shards=(1, 2))
     declare(nodes[0])

@@ -23,7 +23,7 @@ from replicated import (
     wait_until_serving,
 )
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 
 DELAYED = "/api/v5/mqtt/delayed/messages"
 QUOTA_EXCEEDED = 0x97
@@ -56,6 +56,7 @@ def test_delayed_messages_outlive_their_node(start, tmp_path, idle):
     until(lambda: list(delayed(survivors[1])) == ["later/kept"], "one message still waits")
 
 
+@pytest.mark.variant
 def test_a_group_gets_qos2_once_although_a_member_and_its_node_are_lost(start, tmp_path, idle):
     survivor, victim, other = nodes = form(start, tmp_path, idle)
     members = [store_session(survivor, client_led_by(nodes, it, "member"), ("$share/g/jobs", 2)) for it in nodes]
@@ -74,6 +75,7 @@ def test_a_group_gets_qos2_once_although_a_member_and_its_node_are_lost(start, t
         connect(survivor, name).quiet()
 
 
+@pytest.mark.variant
 def test_the_api_answers_a_publish_once_it_is_replicated(start, tmp_path, idle):
     victim, *survivors = nodes = form(start, tmp_path, idle)
     subscriber = store_session(victim, client_led_by(nodes, victim), ("commands", 1))
@@ -92,6 +94,7 @@ def test_the_api_answers_a_publish_once_it_is_replicated(start, tmp_path, idle):
     assert collect(survivors[0], subscriber, 2) == ["1", "2"]
 
 
+@pytest.mark.variant
 def test_a_new_leader_runs_the_rules_for_a_repeated_qos2_publish(start, tmp_path, idle):
     survivor, victim, _ = nodes = form(start, tmp_path, idle)
     store_session(survivor, "subscriber", ("data/#", 2))
@@ -110,6 +113,7 @@ def test_a_new_leader_runs_the_rules_for_a_repeated_qos2_publish(start, tmp_path
     subscriber.quiet()
 
 
+@pytest.mark.variant
 def test_a_resumed_node_does_not_bring_back_old_retained_values(start, tmp_path, idle):
     survivor, victim, _ = nodes = form(start, tmp_path, idle)
     direct, proxied = (client_led_by(nodes, victim, it) for it in ("direct", "proxied"))

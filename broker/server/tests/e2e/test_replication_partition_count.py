@@ -14,7 +14,7 @@ from test_api import run
 from test_cluster_operations import follow
 from test_replication_import import drain, wait_until_imported
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 Start = Callable[..., Broker]
 DEVICES = [f"device-{number}" for number in range(12)]
 
@@ -97,6 +97,7 @@ def test_too_few_partitions_are_reported_and_raised_as_the_guide_says(
     assert subscriber(first, "state").payloads(1) == [b"kept"]
 
 
+@pytest.mark.variant
 def test_a_large_founder_gets_more_partitions_and_a_small_cluster_adopts_them(
     start: Start, tmp_path: Path, idle: Broker
 ) -> None:
@@ -113,6 +114,7 @@ def test_a_large_founder_gets_more_partitions_and_a_small_cluster_adopts_them(
         assert collect(small, device, 2) == ["1", "2"]
 
 
+@pytest.mark.variant
 def test_a_node_with_more_shards_than_the_cluster_has_partitions_says_so(
     start: Start, tmp_path: Path, idle: Broker
 ) -> None:

@@ -20,7 +20,7 @@ from replicated import PERSISTENT, SERVER_UNAVAILABLE, client_led_by, connect, f
 from test_listeners import Unix
 from test_quic_streams import on_stream
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.stable_cluster]
 
 BAD_USER_NAME_OR_PASSWORD, KEEP_ALIVE_TIMEOUT, PACKET_TOO_LARGE = 0x86, 0x8D, 0x95
 LISTENERS = {kind: f"listeners.{kind}.default" for kind in transports.KINDS}

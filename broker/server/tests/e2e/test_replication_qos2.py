@@ -9,7 +9,7 @@ from bridges import republish, rule
 from replicated import client_led_by, connect, form
 from test_replication import crash
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 
 FAILOVER_DEADLINE = 40
 
@@ -58,6 +58,7 @@ def test_qos2_and_a_will_arrive_once_after_the_loss_of_a_node_with_its_data(star
         client.quiet()
 
 
+@pytest.mark.variant
 def test_the_outbox_reports_dropped_messages_and_publishes_a_retained_will(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, {"cluster.will_grace": "0s"})
     survivor, victim, _ = nodes

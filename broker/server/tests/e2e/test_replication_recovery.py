@@ -10,7 +10,7 @@ from bridges import ok
 from broker import HOST, free_port, until
 from replicated import PEER_WARNINGS, connect, form, lose, start_all, status, suspend, try_connect, wait_until_settled
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 
 RECOVERED = "recovered without a majority"
 DEVICES = [f"device-{number}" for number in range(8)]
@@ -72,6 +72,7 @@ def test_one_of_two_nodes_continues_and_the_other_returns_without_repeating_anyt
     expect_exactly(victim, DEVICES, [b"after"])
 
 
+@pytest.mark.variant
 def test_one_of_two_nodes_waits_for_the_operator_if_the_other_is_unreachable(start, tmp_path, idle):
     survivor, victim = form(start, tmp_path, idle, shards=(1, 1))
     subscribe(victim, DEVICES)
@@ -86,6 +87,7 @@ def test_one_of_two_nodes_waits_for_the_operator_if_the_other_is_unreachable(sta
     expect_exactly(survivor, DEVICES, [b"before"])
 
 
+@pytest.mark.variant
 def test_two_sides_that_both_recovered_keep_what_either_acknowledged(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, {"cluster.recover_after": "1s"}, shards=(1, 2))
     subscribe(nodes[0], DEVICES)
@@ -107,6 +109,7 @@ def test_two_sides_that_both_recovered_keep_what_either_acknowledged(start, tmp_
         expect_exactly(node, [f"only-{index}"], [b"%d" % index, b"after"])
 
 
+@pytest.mark.variant
 def test_the_last_of_three_nodes_serves_its_copies_after_recover(start, tmp_path, idle):
     survivor, *victims = form(start, tmp_path, idle)
     subscribe(survivor, DEVICES)
@@ -125,6 +128,7 @@ def test_the_last_of_three_nodes_serves_its_copies_after_recover(start, tmp_path
         assert payloads in ([b"before", b"after"], [b"before", b"before", b"after"])
 
 
+@pytest.mark.variant
 def test_why_names_a_lost_majority_and_not_the_disk(start, tmp_path, idle):
     survivor, victim = form(start, tmp_path, idle, shards=(1, 1))
     subscribe(survivor, DEVICES)
@@ -137,6 +141,7 @@ def test_why_names_a_lost_majority_and_not_the_disk(start, tmp_path, idle):
     assert "no majority" in why and "too slow or full" not in why, why
 
 
+@pytest.mark.variant
 def test_a_running_node_that_joins_another_brings_its_sessions(start, tmp_path, idle):
     (first,) = form(start, tmp_path, idle, shards=(1,))
     settings = {"node.name": "other", "cluster.bind": f"{HOST}:{free_port()}"}
@@ -156,6 +161,7 @@ def test_a_running_node_that_joins_another_brings_its_sessions(start, tmp_path, 
     assert clean.payloads(1) == [b"after"]
 
 
+@pytest.mark.variant
 def test_an_empty_node_that_reaches_no_seed_serves_no_empty_sessions(start, tmp_path, idle):
     other, node = form(start, tmp_path, idle, {"cluster.session_wait": "3s"}, shards=(1, 1))
     lose(other)
@@ -169,6 +175,7 @@ def test_an_empty_node_that_reaches_no_seed_serves_no_empty_sessions(start, tmp_
     assert not node.ready()
 
 
+@pytest.mark.variant
 def test_a_node_with_another_partition_count_says_so_and_gets_no_replicas(start, tmp_path, idle):
     (first,) = form(start, tmp_path, idle, shards=(1,))
     settings = {key: first.settings[key] for key in ("cluster.key_file", "cluster.seeds")}

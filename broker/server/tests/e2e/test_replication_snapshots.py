@@ -9,7 +9,7 @@ from replicated import client_led_by, connect, form, leader, wait_until_replicat
 from test_cluster_management import settle
 from test_replication import crash
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 
 
 def test_a_node_that_caught_up_from_snapshots_serves_every_message(start, tmp_path, idle):

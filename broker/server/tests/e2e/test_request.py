@@ -19,7 +19,7 @@ from test_api import api, run
 from test_cluster_management import stream
 from test_secrets import make_key
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 COMMANDS, REPLIES = "devices/d/commands", "devices/d/replies"
 REQUEST = {"topic": COMMANDS, "payload": "ping", "timeout": "5m"}
@@ -91,6 +91,7 @@ def confine(broker):
     run(broker, "acl", "add", "allow all publish,subscribe devices/${clientid}/#")
 
 
+@pytest.mark.core
 @pytest.mark.config(CONFINED)
 def test_a_confined_device_replies(broker, spawn):
     confine(broker)
@@ -268,6 +269,7 @@ def test_subscriptions_are_bounded_and_can_be_kicked(broker, cleanup):
     assert call(broker, "GET", "/subscribe?topic=a&duration=0")[0] == 200
 
 
+@pytest.mark.stable_cluster
 def test_in_a_cluster_every_node_gets_the_reply(start, tmp_path, idle, send):
     nodes = form(start, tmp_path, idle)
     # A stored subscription is in force on all nodes at SUBACK.

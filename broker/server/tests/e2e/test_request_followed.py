@@ -13,7 +13,7 @@ from bridges import call, ok
 from broker import Broker, until
 from replicated import PERSISTENT, client_led_by, connect, form, leader, lose, store_session, wait_until_replicated
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 TOPIC = "devices/d/commands"
 QUEUE = "/clients/d/mqueue_messages"
@@ -56,6 +56,7 @@ def crash(broker):
     broker.start()
 
 
+@pytest.mark.core
 @pytest.mark.config({"node.shards": 2})
 def test_a_command_is_followed_across_a_crash(broker):
     sleep(broker)
@@ -194,6 +195,7 @@ def test_a_tenant_follows_and_withdraws_only_its_own_commands(broker):
     assert command["reply"]["topic"].startswith(f"{TOPIC}/reply/")
 
 
+@pytest.mark.cluster
 def test_in_a_cluster_commands_outlive_the_node_of_their_device(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle)
     until(lambda: all(ok(it, "GET", "/cluster")["features"]["level"] >= 4 for it in nodes), "the level has risen")
@@ -220,6 +222,7 @@ def test_in_a_cluster_commands_outlive_the_node_of_their_device(start, tmp_path,
             becomes(node, command, state)
 
 
+@pytest.mark.cluster
 @pytest.mark.parametrize("loses_device", [False, True])
 def test_commands_wait_for_the_leaders_of_their_session_and_device(
     start: Callable[..., Broker], tmp_path: Path, idle: Broker, loses_device: bool
@@ -238,6 +241,7 @@ def test_commands_wait_for_the_leaders_of_their_session_and_device(
     assert ok(asked, "GET", "/clients/d")["mqueue_len"] == len(payloads)
 
 
+@pytest.mark.cluster
 def test_commands_are_found_during_a_failover(start: Callable[..., Broker], tmp_path: Path, idle: Broker) -> None:
     # A request that waited for this long would time out.
     nodes = form(start, tmp_path, idle, {"cluster.session_wait": "10m"})

@@ -12,7 +12,7 @@ from broker import DEADLINE, HOST, free_port, until
 from replicated import form
 from test_listeners import reload
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 QUIC = "listeners.quic.default"
 EARLY_DATA = {f"{QUIC}.quic_options.early_data": True}
@@ -123,6 +123,8 @@ def test_tickets_survive_changed_options_but_not_another_lifetime(start):
         device = QuicDevice(broker)
 
 
+@pytest.mark.variant
+@pytest.mark.cluster
 def test_in_a_cluster_tickets_resume_on_every_node_and_after_a_restart(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, lambda _: listeners() | EARLY_DATA, shards=(1, 1, 2))
     *others, issuer = nodes

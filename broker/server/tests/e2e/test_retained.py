@@ -24,6 +24,7 @@ def test_retained_is_sent_at_subscribe(broker, version, qos):
     client.quiet()
 
 
+@pytest.mark.core
 def test_last_value_wins(broker):
     publisher = broker.client("p")
     for number in range(10):
@@ -34,6 +35,7 @@ def test_last_value_wins(broker):
     client.quiet()
 
 
+@pytest.mark.core_case("v5")
 def test_empty_payload_clears(broker, version):
     publisher, live = broker.client("p", version), broker.client("live", version)
     publisher.publish("r", "1", 1, retain=True)

@@ -16,7 +16,7 @@ import wire
 from broker import DEADLINE, HOST, free_port, until
 from test_guide_examples import block
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 NAMES = ["site/7", "/a//b/", "a/../b", "50% of a/b?c=d&e", "a%2Fb", "küche/tür"]
 
 

@@ -19,7 +19,7 @@ from test_api import run
 from test_bridge_http import target  # noqa: F401
 from test_tls_certificates import P256, Authority, connects
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 
 WATCHED = {"authentication_settings.watch_files": True}
 NOT_AUTHORIZED = 0x87
@@ -129,6 +129,8 @@ def test_a_revoked_certificate_ends_its_connections_on_every_transport(start, tm
         assert dtls["good"].ask(mqttsn.subscribe(b"dn"))[1] == mqttsn.SUBACK
 
 
+@pytest.mark.slow
+@pytest.mark.stable_cluster
 def test_a_cluster_ends_a_revoked_connection_whose_session_is_on_another_node(start, tmp_path, idle):
     fleet, ports = Fleet(tmp_path), [free_port() for _ in range(3)]
     nodes = form(start, tmp_path, idle, lambda index: fleet.listeners(ssl=ports[index]))

@@ -9,7 +9,7 @@ from bridges import alarms, await_metrics, call, ok, republish, rule
 from broker import until
 from replicated import form, lose
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 RULE = "/rules/r"
 LETTERS = f"{RULE}/dead_letters"
@@ -37,6 +37,7 @@ def watch(broker):
     return watcher
 
 
+@pytest.mark.core
 def test_the_input_of_a_failed_statement_survives_a_kill_and_is_replayed(broker):
     rule(broker, FAILING, republish("out/1"))
     publish(broker, b"{", b'{"n": 1}', b"\xff")
@@ -184,6 +185,7 @@ def test_the_command_line_manages_the_dead_letters_of_a_rule(broker):
     assert letters("purge") == ["Deleted: 1. Remaining: 0."]
 
 
+@pytest.mark.cluster
 def test_the_dead_letters_of_a_rule_outlive_their_node(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle)
     for node in nodes:

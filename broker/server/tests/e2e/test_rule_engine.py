@@ -13,7 +13,7 @@ from broker import HOST, binary, free_port, until
 from test_api import run
 from test_cluster import form, reach
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 GUIDE = Path(__file__).parents[3] / "docs/guide/rules.md"
 HOT = 'SELECT payload.temp AS t, clientid FROM "sensors/+" WHERE payload.temp > 40'
@@ -81,6 +81,7 @@ def test_the_guides_rule_works_from_the_configuration_file(start, version):
     alerts.quiet()
 
 
+@pytest.mark.core
 @pytest.mark.config({"node.shards": 2})
 def test_a_change_holds_for_the_next_message(broker):
     out, sensors = subscriber(broker), [broker.client(f"s{number}") for number in range(4)]
@@ -108,6 +109,7 @@ def test_a_change_holds_for_the_next_message(broker):
     assert call(broker, "GET", "/rules/r")[0] == 404
 
 
+@pytest.mark.core_case("2")
 @pytest.mark.parametrize("qos", [1, 2])
 def test_a_rule_and_its_acknowledged_outputs_outlast_a_crash(broker, qos):
     rule(broker, HOT, republish("out/${clientid}", payload="${t}"))
@@ -164,6 +166,7 @@ def test_an_invalid_rule_is_refused_with_its_cause(broker, body, cause):
     assert ok(broker, "GET", "/rules")["data"] == []
 
 
+@pytest.mark.core
 def test_statements_are_tested_on_samples(broker):
     def tested(sql, **context):
         return call(broker, "POST", "/rule_test", {"sql": sql, "context": context})
@@ -322,6 +325,7 @@ def test_a_dry_run_shows_where_two_statements_differ(broker):
     assert ok(broker, "GET", "/rules/r/metrics")["metrics"]["matched"] == 3 * rounds
 
 
+@pytest.mark.stable_cluster
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_a_rule_sees_a_message_once_per_cluster(start, tmp_path, idle, qos):
     settings = {"sql": 'SELECT node FROM "t"', "actions": [republish("out/1", payload="${node}")]}

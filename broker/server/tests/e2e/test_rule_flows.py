@@ -4,7 +4,7 @@ import pytest
 
 from bridges import call
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 
 def rule(name, sql='SELECT * FROM "t"', **fields):

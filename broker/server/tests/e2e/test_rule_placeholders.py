@@ -6,7 +6,7 @@ from bridges import action, call, connector, ok, republish, rule
 from broker import HOST, free_port
 from test_api import run
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.integration]
 
 SQL = 'SELECT clientid, payload.t AS t, payload.note AS note FROM "s/#"'
 

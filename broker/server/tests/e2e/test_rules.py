@@ -8,7 +8,7 @@ import wire
 from broker import until
 from test_api import api, run
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 RULES = "/authorization/sources/built_in_database/rules"
 NOT_AUTHORIZED = 0x87
 
@@ -24,6 +24,7 @@ def client(broker, name, user):
     return broker.client(name, user=user, password=b"x")
 
 
+@pytest.mark.core
 def test_rules_hold_as_soon_as_they_are_there(broker):
     alice, bob = client(broker, "a", "alice"), client(broker, "b", "bob")
     assert alice.publish("home", b"", 1).code == NOT_AUTHORIZED

@@ -25,6 +25,7 @@ def test_16_mib_payload(broker, version, qos):
     assert hashlib.sha256(message.payload).digest() == hashlib.sha256(payload).digest()
 
 
+@pytest.mark.variant
 @pytest.mark.config({"mqtt.max_packet_size": "17MB", "retainer.max_payload_size": "17MB"})
 def test_16_mib_retained_and_resent(broker):
     payload = random.Random(1).randbytes(16 * MB)
@@ -92,6 +93,7 @@ def test_1000_clients_at_once(broker, count):
     asyncio.run(asyncio.wait_for(run(), 90))
 
 
+@pytest.mark.variant
 def test_fan_out_to_200(broker):
     subscribers = [broker.client(f"s{number}", (wire.V31, wire.V311, wire.V5)[number % 3]) for number in range(200)]
     for number, subscriber in enumerate(subscribers):
@@ -101,6 +103,7 @@ def test_fan_out_to_200(broker):
         assert subscriber.payloads(20) == [str(number).encode() for number in range(20)]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("qos", [0, 1])
 def test_100000_retained_to_one_wildcard_subscriber(broker, qos):
     count = 100_000
@@ -150,6 +153,7 @@ def test_a_stuck_reader_is_cut_off(broker):
     until(lambda: broker.counter("live_connections.count") == 1, "only the publisher is left")
 
 
+@pytest.mark.variant
 def test_a_subscriber_that_comes_back_catches_up(broker):
     """It stops reading for a while and then takes everything that its queue may hold."""
     slow, publisher = broker.dial(receive_buffer=4096), broker.client("p")
@@ -170,6 +174,7 @@ def test_half_open_packets_hold_nothing_up(broker):
     assert subscriber.message().payload == b"x"
 
 
+@pytest.mark.variant
 def test_connect_and_vanish(broker):
     """Two hundred connections end in every state; nothing is left of them."""
     for number in range(200):

@@ -11,7 +11,7 @@ import wire
 from broker import HOST
 from seeds import SEED
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.slow]
 
 # How long it may ask.
 SECONDS = int(os.environ.get("E2E_SCHEMA_SECONDS", "60"))

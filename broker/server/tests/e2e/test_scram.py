@@ -11,7 +11,7 @@ import wire
 from backends import Http
 from broker import binary
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 CONTINUE, REAUTHENTICATE = 0x18, 0x19
 PROTOCOL_ERROR, BAD_USER_NAME_OR_PASSWORD, NOT_AUTHORIZED, BAD_METHOD, RATE_EXCEEDED = 0x82, 0x86, 0x87, 0x8C, 0x9F
 SERVER_UNAVAILABLE = 0x88
@@ -62,6 +62,7 @@ def connect(client, method, user, **arguments):
     return connack
 
 
+@pytest.mark.core_case("SCRAM-SHA-512")
 @pytest.mark.parametrize("method", METHODS)
 def test_a_client_proves_who_it_is_without_its_password(idle, method):
     broker, user = users(idle), method[-3:]

@@ -22,7 +22,7 @@ from test_cluster import form
 from test_cluster_management import settle
 from transports import certificates
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 
 # Shown to nobody, and shown only to administrators.
 SECRET, SENT = "hush-secret", "hush-sent"
@@ -397,6 +397,8 @@ def test_a_setting_that_names_a_fifo_is_refused(broker, closed, tmp_path):
         assert status == 409 and "not a regular file" in problem["message"], (change, problem)
 
 
+@pytest.mark.variant
+@pytest.mark.cluster
 def test_pem_text_is_replicated_and_survives_a_restart(start, tmp_path, idle):
     inline = {"certfile": pem("server.pem"), "keyfile": pem("server.key"), "cacertfile": pem("ca.pem")}
     ports = [free_port() for _ in range(3)]
@@ -425,6 +427,7 @@ def test_pem_text_in_the_environment_serves_the_api(idle):
         assert stream.recv(12) == b"HTTP/1.1 200"
 
 
+@pytest.mark.cluster
 def test_a_revocation_reaches_nodes_that_cannot_apply_another_change(start, tmp_path, idle, closed):
     nodes = form(start, tmp_path, idle)
     settle(*nodes)
@@ -454,6 +457,7 @@ def test_a_revocation_reaches_nodes_that_cannot_apply_another_change(start, tmp_
         assert login(node, "vic", PASSWORD * 2) == 401
 
 
+@pytest.mark.stable_cluster
 def test_a_forwarded_request_is_checked_again(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle)
     settle(*nodes)

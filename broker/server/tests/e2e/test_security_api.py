@@ -13,7 +13,7 @@ from bridges import OPEN_ACCESS, ok
 from test_accounts import restart
 from test_api import api
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 
 BAD_PASSWORD, NOT_AUTHORIZED = 0x86, 0x87
 BUILT_IN = {"mechanism": "password_based", "backend": "built_in_database"}

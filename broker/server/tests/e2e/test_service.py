@@ -7,7 +7,7 @@ import pytest
 
 from broker import Broker
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 
 @pytest.fixture

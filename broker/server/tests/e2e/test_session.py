@@ -12,6 +12,7 @@ def kept(version, seconds=300):
     return dict(clean=False, props={"session_expiry": seconds}) if version == wire.V5 else dict(clean=False)
 
 
+@pytest.mark.core_case("v5")
 def test_resume_keeps_subscriptions_and_messages(broker, version):
     client = broker.client("s", version, **kept(version))
     assert not client.connack.session_present
@@ -152,6 +153,7 @@ def test_takeover_with_clean_start(broker, version):
     second.quiet()
 
 
+@pytest.mark.core
 def test_takeover_resends_what_was_in_flight(broker):
     first = broker.client("same", **kept(wire.V5))
     first.subscribe(("a", 1))

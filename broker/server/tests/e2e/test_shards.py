@@ -14,6 +14,7 @@ def kept(seconds=300):
     return dict(clean=False, props={"session_expiry": seconds})
 
 
+@pytest.mark.core_case("v5-2")
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_everybody_reaches_everybody(broker, version, qos):
     """Sixteen clients spread over the shards by their names, each with a topic of its own and one in common."""
@@ -97,6 +98,7 @@ def test_assigned_ids_stay_where_they_are_accepted(broker):
         assert client.message().payload == b"x"
 
 
+@pytest.mark.variant
 def test_order_of_one_publisher(broker):
     subscribers = [broker.client(f"s{number}") for number in range(6)]
     for subscriber in subscribers:
@@ -129,6 +131,7 @@ def test_last_retained_value_everywhere(broker):
             assert client.message().payload == str(number).encode()
 
 
+@pytest.mark.core
 def test_wills_cross_shards(broker):
     watcher = broker.client("watcher")
     watcher.subscribe(("will/#", 1))

@@ -42,12 +42,14 @@ def test_each_message_to_one_member(broker):
     assert sorted(int(payload) for each in got for payload in each) == list(range(300))
 
 
+@pytest.mark.core
 def test_round_robin_is_even(broker):
     clients, publisher = members(broker, 3), broker.client("p")
     publisher.publish_many([("s/x", str(number)) for number in range(300)])
     assert [len(each) for each in drain(clients, 300)] == [100, 100, 100]
 
 
+@pytest.mark.core
 @pytest.mark.config({"node.shards": 2})
 def test_round_robin_is_even_for_a_fleet(broker):
     clients, devices = members(broker, 6), [broker.client(f"d{number}") for number in range(30)]
@@ -136,6 +138,7 @@ def test_strategy_of_one_group(broker):
     assert sorted(len(each) for each in drain(clients, 30)) == [0, 0, 30]
 
 
+@pytest.mark.core
 def test_unacknowledged_go_to_another_member(broker):
     (stays, goes), publisher = members(broker, 2), broker.client("p")
     publisher.publish_many([("s/x", str(number)) for number in range(20)])

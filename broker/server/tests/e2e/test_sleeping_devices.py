@@ -17,7 +17,7 @@ from bridges import ok
 from broker import Broker, until
 from datagrams import gateway
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 EXPIRY, GATEWAY_EXPIRY = "mqtt.session_expiry_interval", "gateway.mqttsn.session_expiry_interval"
 SAMPLE = old_cluster.SAMPLES / "0.6.0-upgraded.tar.xz"
 

@@ -77,12 +77,16 @@ def test_an_acknowledgement_is_progress(start):
     check_progress(start(IMPATIENT), "device")
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_in_a_cluster_the_same_holds_for_proxied_clients(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, IMPATIENT)
     check_batches_and_answers(nodes[1], client_led_by(nodes, nodes[2], "first"))
     check_progress(nodes[1], client_led_by(nodes, nodes[2], "second"))
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_in_a_cluster_a_broadcast_is_not_copied_for_each_proxied_client(start, tmp_path, idle):
     nodes, payload = form(start, tmp_path, idle), random.Random(1).randbytes(900_000)
     devices = [nodes[1].client(f"device-{number}", wire.V311, clean=False) for number in range(600)]
@@ -104,6 +108,7 @@ def test_in_a_cluster_a_broadcast_is_not_copied_for_each_proxied_client(start, t
         assert device.payloads(2) == [payload, b"next"]
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("kind", ["tcp", "ssl", "ws", "wss"])
 @pytest.mark.parametrize("reason", [0x8B, 0x8E], ids=["stop", "takeover"])
 def test_a_download_is_completed_before_the_disconnect(start, kind, reason):
@@ -122,6 +127,7 @@ def test_a_download_is_completed_before_the_disconnect(start, kind, reason):
         assert broker.process.wait(20) == 0
 
 
+@pytest.mark.variant
 def test_the_slow_devices_of_loadgen_get_their_pings_answered(broker, tmp_path):
     loadgen = os.environ.get("LOADGEN_BIN") or Path(binary()).with_name("loadgen")
     host, port = broker.address

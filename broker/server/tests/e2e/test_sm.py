@@ -18,7 +18,7 @@ from sm_clients import RFC8998, SIGNER_ID, OpenSsl, Tongsuo
 from test_files import BUILT_IN, imported
 from test_tls import ACCEPTED
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 ECC = ["ECC_SM4_GCM_SM3", "ECC_SM4_CBC_SM3"]
 ECDHE = ["ECDHE_SM4_GCM_SM3", "ECDHE_SM4_CBC_SM3"]
@@ -96,6 +96,7 @@ def test_mqtt_through_every_suite_on_one_port(start, certs, kind, identity):
             assert (shown["tls_version"], shown["tls_cipher"]) == (version, suite)
 
 
+@pytest.mark.core
 def test_rfc_8998_and_tlcp_carry_a_message(start, certs):
     port = free_port()
     subscriber = start(settings(certs, port)).client("subscriber")
@@ -235,6 +236,7 @@ def test_config_check_names_what_is_wrong(idle, certs):
     assert "is not supported for QUIC" in check({}, "quic")
 
 
+@pytest.mark.core
 def test_sm3_digests_are_imported(start):
     broker, digest = start(BUILT_IN), hashlib.new("sm3", b"NaClpw").hexdigest()
     table = f"user_id,password_hash,salt\nbob,{digest},NaCl\n"

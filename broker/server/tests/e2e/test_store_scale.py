@@ -6,7 +6,7 @@ import pytest
 
 from replicated import PERSISTENT, store_session
 
-pytestmark = [pytest.mark.skein, pytest.mark.slow]
+pytestmark = [pytest.mark.skein, pytest.mark.slow, pytest.mark.storage]
 
 
 def reads(broker):

@@ -15,7 +15,7 @@ from broker import HOST, Broker, free_port, until
 from datagrams import gateway
 from replicated import SMALL, start_all, wait_until_settled
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 SAMPLE, ARCHIVE = "0.6.0-changes", "n0.skein"
 EXPIRY, GATEWAY_EXPIRY = "mqtt.session_expiry_interval", "gateway.mqttsn.session_expiry_interval"
 REMOVED, INFLIGHT = "node.max_batch_delay", "mqtt.max_inflight"
@@ -36,6 +36,7 @@ def assert_migrated(node, inflight):
     assert values(node, EXPIRY, GATEWAY_EXPIRY, REMOVED, INFLIGHT) == ["14d", "14d", None, inflight]
 
 
+@pytest.mark.cluster
 def test_a_cluster_starts_changes_and_rolls_back_without_them(start, tmp_path):
     settings = old_cluster.unpack(SAMPLE, tmp_path, None)
     nodes = [old_cluster.start_old(start, it | SMALL | gateway("mqttsn")[0]) for it in settings]

@@ -22,7 +22,7 @@ from streams import await_stats, declare, numbers, stored, subscriber
 from test_backup import data
 from test_replication_import import drain
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 target = test_bridge_http.target
 BEFORE_LEVEL_4 = ["0.3.0", "0.4.0", "0.5.0", "0.6.0"]
 RELEASES = [*BEFORE_LEVEL_4, "0.7.0"]
@@ -113,7 +113,10 @@ def standalone(settings, folder):
     return own | {"node.data_dir": str(folder / "single")}
 
 
-@pytest.mark.parametrize("version", RELEASES)
+@pytest.mark.cluster
+@pytest.mark.parametrize(
+    "version", [*(pytest.param(it, marks=pytest.mark.variant) for it in RELEASES[:2]), *RELEASES[2:]]
+)
 def test_the_directories_of_a_killed_cluster_open_under_their_partition_map(start, tmp_path, target, version):
     target.start()
     settings = old_cluster.unpack(version, tmp_path, target.url)
@@ -146,6 +149,7 @@ def append_unapplied_update(folder):
         (node / "consensus" / "log.json").write_text(json.dumps(log))
 
 
+@pytest.mark.cluster
 @pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
 def test_a_majority_raises_an_old_level_and_a_dead_node_returns_later(start, tmp_path, target, version):
     target.start()
@@ -179,6 +183,7 @@ def test_a_majority_raises_an_old_level_and_a_dead_node_returns_later(start, tmp
     assert maps[0] == maps[1] == maps[2]
 
 
+@pytest.mark.core_case("single.skein")
 @pytest.mark.parametrize("archive", ["n0.skein", "single.skein"])
 def test_an_archive_is_restored(start, idle, tmp_path, target, archive):
     target.start()

@@ -15,12 +15,13 @@ from test_persistence import again
 from test_session import kept
 from test_tenant_isolation import isolated, of, received  # noqa: F401
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 TOPIC_FILTER_INVALID = 0x8F
 QUOTA_EXCEEDED = 0x97
 SERVER_BUSY = 0x89
 
 
+@pytest.mark.core
 def test_every_version_reads_from_every_start(broker):
     declare(broker)
     fill(broker, 4)
@@ -93,6 +94,7 @@ def test_history_turns_into_live_messages_while_another_reader_is_stalled(broker
     await_stats(broker, lag=0)
 
 
+@pytest.mark.core_case("1-5")
 @pytest.mark.parametrize("version", [wire.V311, wire.V5])
 def test_a_persistent_reader_resumes_after_kill_9_with_other_shards(broker, version):
     declare(broker)

@@ -18,7 +18,7 @@ from test_first_day import PAGE, paste  # noqa: F401
 from test_persistence import again
 from test_session import kept
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 GUIDE = PAGE.with_name("streams.md")
 
 

@@ -13,11 +13,12 @@ from streams import await_stats, declare, fill, numbers, stored, subscriber
 from test_api import run
 from test_persistence import again
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 # Enough that the lost node leads some of them.
 NAMES = range(8)
 
 
+@pytest.mark.cluster
 def test_nothing_acknowledged_is_lost_with_a_machine(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle)
     lost, one, other = nodes
@@ -66,6 +67,7 @@ def test_nothing_acknowledged_is_lost_with_a_machine(start, tmp_path, idle):
     assert [row["stats"]["messages"] for row in ok(other, "GET", "/streams")["data"]] == [0] + [301] * 6
 
 
+@pytest.mark.stable_cluster
 def test_dead_letters_and_refusals_cross_nodes(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle)
     until(lambda: all(ok(it, "GET", "/cluster")["features"]["level"] >= 2 for it in nodes), "the level rises")
@@ -90,6 +92,7 @@ def test_dead_letters_and_refusals_cross_nodes(start, tmp_path, idle):
     await_stats(nodes[0], "/queue/q0", dropped=0)
 
 
+@pytest.mark.cluster
 @pytest.mark.slow
 def test_the_backup_of_a_node_restores_streams_on_a_single_broker(start, tmp_path, idle):
     source = form(start, tmp_path, idle, shards=(1, 1))[0]

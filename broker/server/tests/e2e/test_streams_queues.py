@@ -11,7 +11,7 @@ from test_api import run
 from test_persistence import again
 from test_session import kept
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.storage]
 QUEUE = "/queue/s"
 
 
@@ -21,6 +21,7 @@ def refuse(client) -> wire.Packet:
     return message
 
 
+@pytest.mark.core_case("2")
 def test_messages_wait_for_consumers_and_go_to_one_each(broker):
     declare(broker, "queue")
     fill(broker, 200)

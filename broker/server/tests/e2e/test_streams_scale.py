@@ -29,6 +29,9 @@ pytestmark = [
     pytest.mark.skein,
     pytest.mark.config(SETTINGS),
     pytest.mark.timeout(3600),
+    pytest.mark.storage,
+    pytest.mark.slow,
+    pytest.mark.serial,
 ]
 
 

@@ -37,6 +37,7 @@ def test_matching(broker, topic_filter, hits, misses):
     assert got == hits
 
 
+@pytest.mark.core_case("v5")
 def test_suback_has_a_code_for_each_filter(broker, version):
     client = broker.client("c", version)
     assert client.subscribe(("a", 0), ("b", 1), ("c/+", 2), ("d/#", 1)).codes == [0, 1, 2, 1]
@@ -84,6 +85,7 @@ def test_subscribing_again_without_identifier_drops_it(broker):
     assert client.message().all("subscription_id") == []
 
 
+@pytest.mark.core_case("268435455")
 @pytest.mark.parametrize("identifier", [1, 127, 128, 16383, 16384, 2097152, 268435455])
 def test_subscription_identifier(broker, identifier):
     client = broker.client("c")

@@ -18,7 +18,7 @@ from test_api import api
 from test_cluster import form, kept, reach
 from test_gateway_stomp import Raw
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 NOT_AUTHORIZED, BANNED, TAKEN_OVER, ADMINISTRATIVE_ACTION = 0x87, 0x8A, 0x8E, 0x98
 TENANTS = ("acme", "globex")
 USERS = ("acme-1", "globex-1", "nobody", "a/b-1", "+-1", '"a:b-1"')
@@ -94,6 +94,7 @@ def test_a_session_survives_another_tenants_clean_start_and_a_crash(isolated):
     back.quiet()
 
 
+@pytest.mark.core
 def test_messages_of_every_kind_stay_in_their_tenant(isolated):
     broker = isolated({"mqtt.exclusive_subscription": True})
     readers = {tenant: broker.client("reader", **of(tenant)) for tenant in TENANTS}
@@ -188,6 +189,7 @@ def test_scram_and_reauthentication_keep_the_tenant(isolated, tmp_path):
     assert ids(broker) == ["tenant:acme:c", "tenant:globex:c"]
 
 
+@pytest.mark.stable_cluster
 def test_in_a_cluster(isolated, tmp_path, idle):
     nodes = form(isolated, tmp_path, idle)
     publisher = nodes[0].client("p", **of("acme"))

@@ -14,7 +14,7 @@ import wire
 from broker import DEADLINE, until
 from replicated import PERSISTENT, connect, form
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 REFUSED = 0x86
 # The formula would put the device `x-globex` of any tenant into `globex`.
 ATTRIBUTE = {"mqtt.client_attrs_init": [{"set_as_attr": "tenant", "expression": "nth(2, tokens(username, '-'))"}]}
@@ -145,6 +145,7 @@ def view(node, key, own):
     return reads, lists, [pages(node, key, it) for it in LISTS if "?" not in it]
 
 
+@pytest.mark.stable_cluster
 def test_every_operation_keeps_two_tenants_apart_on_three_nodes(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, ISOLATED | {"api.max_request_rate": "infinity"}, shards=(1, 2, 1))
     acme, other = key_of(nodes, "acme"), key_of(nodes, "acme2")

@@ -10,7 +10,7 @@ import wire
 from broker import until
 from replicated import connect, form, lose, wait_until_replicated
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 BANNED, QUOTA_EXCEEDED = 0x8A, 0x97
 USERS = "/authentication/password_based:built_in_database/users"
 ISOLATED = {
@@ -58,6 +58,7 @@ def owners(node):
     return [{row[field].split(mark)[1] for row in api(node, "GET", path)["data"]} for path, field, mark in lists]
 
 
+@pytest.mark.core
 def test_limits_apply_at_once_and_totals_survive_restarts(start):
     broker = start(ISOLATED | {"node.shards": 2})
     add_users([broker])
@@ -118,6 +119,7 @@ def test_limits_apply_at_once_and_totals_survive_restarts(start):
     assert usage(broker, "acme", "retained_messages") == [2]
 
 
+@pytest.mark.cluster
 def test_in_a_cluster(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, ISOLATED)
     add_users(nodes)

@@ -5,7 +5,7 @@ import pytest
 import wire
 from broker import until
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 BAD_USER_NAME_OR_PASSWORD, QUOTA_EXCEEDED, CONNECTION_RATE_EXCEEDED = 0x86, 0x97, 0x9F
 SITE = [{"set_as_attr": "site", "expression": "user_property.site"}]
 

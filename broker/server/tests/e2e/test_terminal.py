@@ -10,7 +10,7 @@ import wire
 from broker import binary
 from test_api import run
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 
 def test_a_client_id_is_escaped_and_json_keeps_its_value(broker):

@@ -22,7 +22,7 @@ from raw import DEADLINE, RawClient
 from test_api import run
 from transports import certificates
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 KEY = "00112233445566778899aabbccddeeff"
 OTHER_KEY = "ffeeddccbbaa99887766554433221100"
@@ -94,6 +94,7 @@ def test_what_is_not_offered_is_refused(tls, arguments):
     assert ACCEPTED not in said and "alert" in text, text
 
 
+@pytest.mark.core_case("-tls1_3")
 @pytest.mark.parametrize("version", ["-tls1_2", "-tls1_3"])
 def test_resumption(tls, tmp_path, version):
     session = str(tmp_path / "session")
@@ -135,6 +136,7 @@ def test_a_listener_is_opened_again_with_the_certificate_that_it_has(start, tmp_
     assert listener["enable"] and listener["status"]["running"]
 
 
+@pytest.mark.core
 def test_revoked_certificates(start, tmp_path):
     """A client's ticket does not help it once its certificate is revoked."""
     database, number, config, crl = (tmp_path / name for name in ("index", "number", "ca.conf", "crl.pem"))

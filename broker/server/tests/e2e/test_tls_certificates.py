@@ -16,7 +16,7 @@ from test_api import run
 from test_tls import ACCEPTED, KEY, Tls
 from transports import certificates
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 RSA = "-newkey rsa:2048"
 P256 = "-newkey ec -pkeyopt ec_paramgen_curve:P-256"

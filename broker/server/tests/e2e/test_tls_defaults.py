@@ -12,7 +12,7 @@ from broker import HOST, free_port, until
 from raw import DEADLINE, Closed, RawClient
 from replicated import form
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 PROXY_HEADER = b"PROXY TCP4 203.0.113.7 127.0.0.1 4000 1883\r\n"
 TLS_HANDSHAKE, NOT_AUTHORIZED = b"\x16", 0x87
@@ -36,6 +36,7 @@ def admits(port, certificate=None):
     return True
 
 
+@pytest.mark.core
 def test_a_ca_file_turns_tls_on_and_an_edit_must_name_its_end(broker):
     broker.expect_log("bridge_down|config_refused")
     with socket.create_server((HOST, 0)) as server:
@@ -75,6 +76,7 @@ def test_an_emptied_ca_file_trusts_no_client_and_no_server(start, tmp_path):
     await_status(broker, "/connectors/mqtt:c")
 
 
+@pytest.mark.stable_cluster
 def test_no_change_ends_mutual_tls_in_a_cluster_without_naming_it(start, tmp_path, idle):
     listeners = ["listeners.ssl.default", "gateway.stomp.listeners.ssl.default"]
     ports = [[free_port() for _ in listeners] for _ in range(3)]

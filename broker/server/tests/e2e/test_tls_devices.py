@@ -21,7 +21,7 @@ from test_quic import Listening
 from test_tls import ACCEPTED, KEY, Tls, psk
 from transports import certificates
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 SOURCES = Path(__file__).parent / "devices"
 LIBRARIES = {
@@ -125,6 +125,7 @@ def test_embedded_libraries_connect_and_get_the_records_that_they_ask_for(start,
         assert run(default, 0, suite)[0].returncode == 1
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("version", ["-tls1_2", "-tls1_3"])
 def test_the_fragment_length_holds_after_resumption_and_with_pre_shared_keys(start, tmp_path, rsa, version):
     session, certified = str(tmp_path / "session"), Tls(start, rsa, shards=1)
@@ -177,6 +178,7 @@ def test_legacy_suites_serve_only_clients_that_have_nothing_better(start, tmp_pa
         assert ACCEPTED not in said and "alert" in text, text
 
 
+@pytest.mark.core
 @pytest.mark.parametrize("kind", ["ssl", "wss"])
 def test_a_listener_with_one_legacy_suite_carries_large_messages_and_no_other_suite(start, kind):
     port, suite = free_port(), "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256"
@@ -315,6 +317,7 @@ def test_listed_devices_vouch_only_for_themselves_and_are_not_named(start, rsa, 
             assert (ACCEPTED in said) == is_accepted and "No client certificate CA names" in text, (files, text)
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("kind", ["wss", "quic", "dtls"])
 def test_listed_devices_vouch_only_for_themselves_on_every_transport(start, rsa, fleet, kind):
     (options, cases), port = fleet, free_port()

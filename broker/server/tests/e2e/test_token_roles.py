@@ -14,7 +14,7 @@ from replicated import PERSISTENT
 from test_access import NOT_AUTHORIZED, token
 from test_published_keys import BAD_USER_NAME_OR_PASSWORD, Issuer
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.access]
 PAGE = (Path(__file__).parents[3] / "docs/guide/token-roles.md").read_text()
 SECRET = "s" * 32
 JWT = {"mechanism": "jwt", "secret": SECRET, "verify_claims": {"aud": "mqtt"}}
@@ -214,6 +214,8 @@ def test_a_stored_session_keeps_what_its_new_token_allows(start):
     reader.quiet()
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_roles_hold_through_every_node(start, tmp_path, idle):
     nodes = replicated.form(start, tmp_path, idle, ROLES, text=example("ACL rules"))
     credentials = login(["a", "operator"])

@@ -11,6 +11,7 @@ from raw import RawClient
 EXCLUSIVE = pytest.mark.config({"mqtt.exclusive_subscription": True})
 
 
+@pytest.mark.core
 @EXCLUSIVE
 def test_exclusive_has_one_holder(broker):
     first, second, publisher = (broker.client(name) for name in ("first", "second", "p"))
@@ -100,6 +101,7 @@ def test_delayed_malformed(broker, topic):
     client.quiet()
 
 
+@pytest.mark.core_case("v5")
 @pytest.mark.config({"auto_subscribe.topics": [{"topic": "inbox/${clientid}", "qos": 1}, {"topic": "all", "qos": 0}]})
 def test_auto_subscribe(broker, version):
     client, publisher = broker.client("dev7", version), broker.client("p")
@@ -117,6 +119,7 @@ REWRITE = [
 ]
 
 
+@pytest.mark.core
 @pytest.mark.config({"rewrite": REWRITE})
 def test_rewrite(broker):
     client = broker.client("c")
@@ -129,6 +132,7 @@ def test_rewrite(broker):
 MOUNTED = {"listeners.tcp.mounted.mountpoint": "tenant/${clientid}/", "listeners.tcp.mounted.bind": f"{HOST}:{free_port()}"}
 
 
+@pytest.mark.core
 @pytest.mark.config(MOUNTED)
 def test_mount_point(broker):
     host, port = MOUNTED["listeners.tcp.mounted.bind"].split(":")

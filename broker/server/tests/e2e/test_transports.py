@@ -22,7 +22,7 @@ from raw import DEADLINE, RawClient
 from test_mqttjs import SUITE
 from transports import BINARY, CLOSE, CONTINUATION, PING, PONG, TEXT, certificates, frame, request
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.transports]
 
 
 class Listeners:
@@ -56,6 +56,7 @@ def listeners(request, start):
     return Listeners(start, shards=request.param)
 
 
+@pytest.mark.core_case("two_shards-*")
 @pytest.mark.parametrize("kind", transports.KINDS)
 def test_messages_of_any_size_pass_between_transports(listeners, kind):
     subscriber = listeners.client(kind, "subscriber")
@@ -128,6 +129,7 @@ def test_attributes_are_made_of_what_a_certificate_says(start):
     assert observer.message().topic == f"of/device-1.example/{hashlib.sha256(shown).hexdigest()}/state"
 
 
+@pytest.mark.core
 def test_client_certificates_are_names(start):
     verify = {
         f"listeners.ssl.default.{key}": value
@@ -438,6 +440,7 @@ PROXIED = {
 }
 
 
+@pytest.mark.core_case("tcp-v2")
 @pytest.mark.parametrize("header", PROXIED.values(), ids=PROXIED)
 @pytest.mark.parametrize("kind", ["tcp", "ssl"])
 def test_a_proxy_names_its_client(start, kind, header):

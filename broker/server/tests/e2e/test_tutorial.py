@@ -23,7 +23,7 @@ from reservations import wait_for_cluster_slot
 from targets import PostgreSql
 from test_pages import blocks
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 PAGE = "broker/docs/guide/tutorial.md"
 TRANSLATIONS = {
     PAGE: "broker/docs/zh-CN/tutorial.md",
@@ -260,6 +260,7 @@ def check_alarms(terminal, broker):
     assert names("false") <= {"node_not_ready"}
 
 
+@pytest.mark.stable_cluster
 def test_the_tutorial_leads_to_three_nodes_without_an_alarm(terminal, idle, chat):
     start_broker(terminal, idle)
     enrol_and_confine(terminal, idle)

@@ -177,6 +177,7 @@ def check_authentication(nodes, service, answer):
     assert connected.publish("up", "lost", 1).code == UNAVAILABLE
 
 
+@pytest.mark.stable_cluster
 def test_in_a_cluster_nothing_unchecked_is_admitted_acknowledged_or_revoked(start, tmp_path, idle):
     answer = [None]
     service = Http(lambda asked: answer[0] or {"result": "deny" if asked.get("topic") == "probe" else "allow"})

@@ -14,7 +14,7 @@ from bridges import ok, rule
 from broker import HOST, free_port, until
 from raw import DEADLINE
 
-pytestmark = pytest.mark.skein
+pytestmark = [pytest.mark.skein, pytest.mark.management]
 BAD_CREDENTIALS = 0x86
 
 

@@ -15,6 +15,7 @@ def watcher(broker, version=wire.V5, topic="will/#"):
     return client
 
 
+@pytest.mark.core_case("v5-2")
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_will_after_a_lost_connection(broker, version, qos):
     watch = watcher(broker, version)
@@ -69,6 +70,7 @@ def test_retained_will(broker, version):
     assert (message.payload, message.retain) == (b"gone", True)
 
 
+@pytest.mark.core
 def test_will_properties(broker):
     watch = watcher(broker)
     properties = [

@@ -172,6 +172,8 @@ def test_a_qos_2_delivery_that_ends_with_its_session_is_counted_and_raises_the_a
     assert successor.message().payload == b"next"
 
 
+@pytest.mark.variant
+@pytest.mark.stable_cluster
 def test_in_a_cluster_connack_waits_for_automatic_subscriptions_and_a_queue_adopts_a_backlog(start, tmp_path, idle):
     settings = {"auto_subscribe.topics": [{"topic": "commands/${clientid}", "qos": 1}]}
     nodes = form(start, tmp_path, idle, settings, shards=(1, 1, 1))
