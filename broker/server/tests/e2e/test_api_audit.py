@@ -80,7 +80,6 @@ def test_a_rule_archives_entries(broker):
 @pytest.mark.cluster
 def test_in_a_cluster_every_node_has_the_entries_of_a_lost_one(start, tmp_path, idle):
     first, absent, lost = nodes = form(start, tmp_path, idle)
-    until(lambda: ok(lost, "GET", "/cluster")["features"]["level"] >= 4, "the feature level has risen")
     forged = {"origin": "ab" * 16, "log": "changes", "after": 0, "lines": []}
     for query in ("", "?node=n1"):
         with pytest.raises(urllib.error.HTTPError, match="404"):

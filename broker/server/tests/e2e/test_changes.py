@@ -90,6 +90,7 @@ def test_changes_of_a_large_configuration_are_appended_and_survive_a_crash(broke
     ok(broker, "GET", "/rules/crashed")
     append("stopped")
     assert broker.terminate() == 0
+    broker.start()
     assert stored() == expected | {"stopped"}
 
 

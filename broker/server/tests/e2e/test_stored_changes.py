@@ -46,7 +46,7 @@ def test_a_cluster_starts_changes_and_rolls_back_without_them(start, tmp_path):
     assert values(nodes[1], "node.weight") == ["2"]
     nodes[0].expect_log("config_refused")
     assert "has been removed" in skein(nodes[0], "config", "set", REMOVED, "1ms", code=1)
-    # The cluster still stores it, so a node of 0.6.0 would apply it.
+    # The cluster still stores it, although no node applies it.
     skein(nodes[0], "config", "reset", EXPIRY)
     history = ok(nodes[0], "GET", "/config/history")
     assert history[-1]["by"] == "an upgrade of Skein"

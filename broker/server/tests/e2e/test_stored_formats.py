@@ -150,7 +150,7 @@ def append_unapplied_update(folder):
 
 
 @pytest.mark.cluster
-@pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
+@pytest.mark.parametrize("version", ["0.3.0", "0.4.0", "0.6.0"])
 def test_a_majority_raises_an_old_level_and_a_dead_node_returns_later(start, tmp_path, target, version):
     target.start()
     settings = [it | SMALL for it in old_cluster.unpack(version, tmp_path, target.url)]
@@ -160,11 +160,11 @@ def test_a_majority_raises_an_old_level_and_a_dead_node_returns_later(start, tmp
     nodes[0].expect_log("node_not_ready")
     until(lambda: "feature_level_awaited" in nodes[0].log(), "the first node waits for a majority")
     until(lambda: "no_majority" in nodes[0].log(), "it says that it has none", 30)
-    assert consensus_file(tmp_path / "n0", "state.json")["format"] < 3 and not nodes[0].ready()
+    assert consensus_file(tmp_path / "n0", "state.json")["format"] < 4 and not nodes[0].ready()
 
     nodes.append(old_cluster.start_old(start, settings[1]))
     wait_for_partitions(nodes, lambda it: not it["unavailable"], "two nodes serve all partitions", 60)
-    assert consensus_file(tmp_path / "n0", "state.json")["format"] == 3, "the dead node holds the level back"
+    assert consensus_file(tmp_path / "n0", "state.json")["format"] == 4, "the dead node does not hold the level back"
     assert (status(nodes[0])["partitions"]["version"] > 5000) == (version == "0.3.0")
     assert_filled(nodes[0], target, leaders_have_moved=True)
     if version != "0.3.0":
