@@ -19,6 +19,8 @@ RUST_RAN = re.compile(r"test (\S+) \.\.\. (?:ok|FAILED)$|\s+(?:PASS|LEAK|FAIL|TI
 # Written by a Rust test that finds at run time that it cannot run, and then counts as passed.
 RUST_SKIPPED = re.compile(r"\s*skipped: (?P<name>\S+): (?P<reason>.*)")
 PYTEST_SKIPPED = re.compile(r"SKIPPED \[(?P<count>\d+)\] (?P<name>\S+): (?P<reason>.*)")
+# Written by the step that would run an ignored Rust test, if only --all does so.
+RUST_DEFERRED = re.compile(r"(?P<reason>left to --all): \S+ (?P<name>\S+)$")
 SCRIPT_SKIPPED = re.compile(r"(?P<name>[\w-]+): skipped: (?P<reason>.*)")
 
 NAMES_SHOWN = 3
@@ -32,6 +34,7 @@ class Summary:
     skipped: list[tuple[str, str]] = field(default_factory=list)
     # An ignored Rust test counts as skipped unless another step runs it.
     ignored: dict[str, str] = field(default_factory=dict)
+    deferred: dict[str, str] = field(default_factory=dict)
     ran: set[str] = field(default_factory=set)
 
     def read(self, line: str) -> None:
@@ -40,6 +43,8 @@ class Summary:
             self.read_totals(line)
         elif found := RUST_IGNORED.match(line):
             self.ignored[found["name"]] = found["reason"] or "no reason given"
+        elif found := RUST_DEFERRED.match(line):
+            self.deferred[found["name"]] = found["reason"]
         elif found := RUST_RAN.match(line):
             self.ran.add(found[1] or found[2])
         elif found := RUST_SKIPPED.match(line):
@@ -60,7 +65,8 @@ class Summary:
                 self.skipped += [("dashboard", "see the output of that step")] * int(count)
 
     def skipped_by_reason(self) -> dict[str, list[str]]:
-        never_run = [(name, reason) for name, reason in self.ignored.items() if name not in self.ran]
+        reasons = {name: self.deferred.get(name, reason) for name, reason in self.ignored.items()}
+        never_run = [(name, reason) for name, reason in reasons.items() if name not in self.ran]
         groups: dict[str, list[str]] = defaultdict(list)
         for name, reason in self.skipped + never_run:
             groups[reason].append(name)

@@ -197,17 +197,26 @@ ignored_tests() {
 
 TIMING_TESTS='test(/(^|::)timing::/)'
 GATE_TESTS='(package(perf) and kind(test) and test(/^gate::/))'
+# Of the ignored tests, those of the benchmark tools that start brokers or Valgrind, and those that repeat the step `tidy`.
+TESTS_OF_ALL="(package(perf) or (package(loadgen-cli) and test(/^real_broker::/)) or package(scripts-xtask))"
 
 # The Rust tests that are slow or need another program, unless they have a step of their own.
 programs() {
     build_programs
-    ignored_tests "not ($TIMING_TESTS or $GATE_TESTS or (package(broker-crash) and kind(test)))"
+    local others="$TIMING_TESTS or $GATE_TESTS or (package(broker-crash) and kind(test))"
+    if [ "$last_tier" != all ]; then
+        others+=" or $TESTS_OF_ALL"
+        # For the summary, which would otherwise report them as skipped.
+        cargo nextest list --locked --workspace --tests --run-ignored only --message-format oneline \
+            --filterset "$TESTS_OF_ALL and not $TIMING_TESTS" | sed 's/^/left to --all: /'
+    fi
+    ignored_tests "not ($others)"
 }
 
-# Instructions, allocations, system calls and memory, against perf/baseline.toml; then the gate's own tests.
+# Instructions, allocations, system calls and memory, against perf/baseline.toml. With --all, also the gate's own tests.
 gates() {
     run_program perf gate
-    ignored_tests "$GATE_TESTS"
+    [ "$last_tier" != all ] || ignored_tests "$GATE_TESTS"
 }
 
 # Whether /dev/shm has 8 GiB free and may hold programs.

@@ -25,6 +25,7 @@ stand_in() {
     echo "ran $tier:$1"
     [ -z "${SKEIN_LINT:-}" ] || echo "linted $1"
     [ "$1" != format ] || eval "${DURING_FORMAT:-}"
+    [ "$1" != crash ] || eval "${DURING_CRASH:-}"
     [ "$tier:$1" != "${FAILING:-}" ]
     case $1 in
     unit) echo 'test rolling ... ignored, needs the previous release' ;;
@@ -39,9 +40,21 @@ class Checkout:
 
     def __init__(self, folder):
         self.root, self.cache = folder / "checkout", folder / "cache"
-        self.environment = {"PATH": os.environ["PATH"], "HOME": str(folder), "XDG_CACHE_HOME": str(self.cache)}
-        for name in (".ci/run", "scripts/test", "scripts/environment.sh", "scripts/summary.py"):
+        self.environment = {
+            "PATH": f"{self.root}/bin:{os.environ['PATH']}",
+            "HOME": str(folder),
+            "XDG_CACHE_HOME": str(self.cache),
+        }
+        for name in (
+            ".ci/run",
+            "scripts/test",
+            "scripts/test-stamps.sh",
+            "scripts/environment.sh",
+            "scripts/summary.py",
+        ):
             self.write(name, (ROOT / name).read_text())
+        self.write(".gitignore", "/target\n/built\n/.cargo/native.toml\n")
+        self.write("bin/rustc", '#!/bin/sh\necho "rustc ${COMPILER:-1}"\n')
         steps = re.findall(r"(?m)^(\w+)\(\) \{", (ROOT / "scripts/test-steps.sh").read_text())
         self.write("scripts/test-steps.sh", STAND_IN + "".join(f"{step}() {{ stand_in {step}; }}\n" for step in steps))
         self.write("scripts/setup", '#!/bin/bash\n[ "$*" != "test --ci" ] || eval "${SERVER_SETUP:-}"\n')
@@ -136,6 +149,77 @@ def test_the_upgrade_is_left_out_without_the_history(checkout):
     shutil.rmtree(checkout.root / ".git")
     assert checkout.run("scripts/test --ci") == (0, CHECKS + [step for step in TESTS if step != "ci:upgrade"])
     assert "upgrade left out: the previous release is not in" in checkout.output
+
+
+def test_the_upgrade_and_the_gate_are_neither_built_nor_run_again_with_the_same_inputs(checkout):
+    checkout.write("target/debug/perf", "#!/bin/sh\necho gate >>built\n")
+    assert checkout.run("scripts/test --ci", PREVIOUS_BUILD="echo previous >>built") == (0, CHECKS + TESTS)
+    (checkout.root / "built").unlink()
+    for name in ("README.md", "broker/docs/guide/tls.md", "broker/server/tests/e2e/test_tls.py"):
+        checkout.write(name, "changed")
+    assert checkout.run("scripts/test --ci", PREVIOUS_BUILD="echo previous >>built") == (0, CHECKS + TESTS[:-2])
+    for step in ("upgrade", "gates"):
+        assert f"{step} left out: it has passed on this machine with the same inputs" in checkout.output
+    assert not (checkout.root / "built").exists()
+    checkout.write("Cargo.lock", "changed")
+    assert checkout.run("scripts/test --ci") == (0, CHECKS + TESTS)
+
+
+def test_a_stamp_counts_neither_for_a_named_step_nor_for_the_last_tier(checkout):
+    checkout.run("scripts/test --ci")
+    assert checkout.run("scripts/test --ci upgrade gates") == (0, TESTS[-2:])
+    assert checkout.run("scripts/test --all")[1][: len(CHECKS + TESTS)] == CHECKS + TESTS
+
+
+@pytest.mark.parametrize(
+    ("change", "variables"),
+    [
+        ("echo changed >>perf/baseline.toml", {}),
+        ("rm perf/baseline.toml", {}),
+        ("chmod -x perf/baseline.toml", {}),
+        ("echo new >perf/untracked.rs", {}),
+        ("mkdir .cargo && echo new >.cargo/native.toml", {}),
+        ("true", {"COMPILER": "2"}),
+        ("true", {"RUSTFLAGS": "-C opt-level=1"}),
+        ("true", {"CLUSTER_SEED": "7"}),
+    ],
+)
+def test_each_input_changes_the_hash(checkout, change, variables):
+    checkout.write("perf/baseline.toml", "")
+    checkout.write(
+        "hash", "#!/bin/bash\nset -eo pipefail; . scripts/environment.sh; . scripts/test-stamps.sh; hash_inputs"
+    )
+    checkout.commit()
+    checkout.run("./hash")
+    before = checkout.output
+    assert re.match("[0-9a-f]{64}", before)
+    subprocess.run(change, shell=True, cwd=checkout.root, check=True)
+    assert checkout.run("./hash", **variables)[0] == 0
+    assert checkout.output != before
+
+
+@pytest.mark.parametrize("variables", [{"SKEIN_PREVIOUS_BIN": "/elsewhere"}, {"DURING_CRASH": "echo edited >source"}])
+def test_inputs_that_are_in_doubt_leave_no_stamp(checkout, variables):
+    for _ in range(2):
+        checkout.write("source", "")
+        assert checkout.run("scripts/test --ci", **variables) == (0, CHECKS + TESTS)
+
+
+def test_a_step_runs_again_after_it_has_failed(checkout):
+    assert checkout.run("scripts/test --ci", FAILING="ci:gates")[0] == 1
+    assert checkout.run("scripts/test --ci") == (0, CHECKS + TESTS[:-2] + ["ci:gates"])
+    assert checkout.run("scripts/test upgrade", FAILING="default:upgrade")[0] == 1
+    assert checkout.run("scripts/test --ci") == (0, CHECKS + TESTS[:-1])
+
+
+@pytest.mark.parametrize(("failing", "steps"), [("ci:crash", CHECKS + TESTS), ("ci:scripts", CHECKS[:2])])
+def test_a_run_ends_with_the_time_of_each_step(checkout, failing, steps):
+    checkout.run("scripts/test --ci", FAILING=failing, DURING_FORMAT="sleep 1")
+    rows = re.findall(r"(?m)^(ci|default) +(\w+) +(\d+):(\d\d)  (.*)$", checkout.output)
+    outcomes = [(f"{tier}:{step}", outcome) for tier, step, _, _, outcome in rows]
+    assert outcomes == [(step, "failed" if step == failing else "passed") for step in steps]
+    assert rows[0][2:4] != ("0", "00")
+    assert re.search(r" total +\d+:\d\d.*\ntest: .*run again with.*\n$", checkout.output)
 
 
 def test_the_last_tier_repeats_every_step_that_has_variants(checkout):

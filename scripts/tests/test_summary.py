@@ -54,6 +54,17 @@ def test_an_expected_skip_is_listed(summarise):
     )
 
 
+def test_a_test_that_is_left_to_the_last_tier_excuses_no_other(summarise):
+    left = "left to --all: perf::integration gate::counts"
+    _, lines = summarise(left, IGNORED, "test other::counts ... ignored, needs valgrind")
+    assert lines[:4] == [
+        "1 skipped unexpectedly: left to --all",
+        "    gate::counts",
+        "1 skipped unexpectedly: needs valgrind",
+        "    other::counts",
+    ]
+
+
 def test_an_ignored_test_that_another_step_runs_is_not_skipped(summarise):
     ran = "        PASS [   1.002s] (1/4) perf::integration gate::counts"
     assert summarise(ran, IGNORED) == (0, ["0 passed, 0 failed, 0 skipped"])
