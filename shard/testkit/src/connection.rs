@@ -6,6 +6,8 @@ use shard_engine::{ConnectionKey, Engine, Next, Outputs, Received};
 use wire_message::{Instant, ShardId};
 use wire_mqtt::{Frame, PacketId, frame};
 
+use crate::call_engine;
+
 /// Names a connection across handovers. The test chooses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConnectionId(pub usize);
@@ -57,7 +59,7 @@ impl ReadBuffer {
         now: Instant,
         out: &mut Outputs,
     ) -> Received {
-        let received = engine.received(key, &self.bytes, now, out);
+        let received = call_engine(|| engine.received(key, &self.bytes, now, out));
         let length = self.bytes.len();
         assert!(received.consumed <= length, "{received:?} of {length}");
         self.bytes.drain(..received.consumed);

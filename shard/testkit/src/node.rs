@@ -2,7 +2,7 @@
 
 use core::mem::take;
 use core::net::SocketAddr;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use shard_engine::{
@@ -14,7 +14,7 @@ use store_memory::{Disk, FaultPlan, MemoryStore};
 use store_model::{UnixMillis, WallClock};
 use wire_message::{Instant, Seed, ShardId};
 
-use crate::{Connection, ConnectionId, ReadState, restore, sent_bytes};
+use crate::{Connection, ConnectionId, ReadState, call_engine, restore, sent_bytes};
 
 /// Sees every output before the node performs it.
 pub trait Hook {
@@ -87,6 +87,8 @@ pub struct Node<H = Reports> {
     pub hook: H,
     /// All connections; closed ones stay until the test removes them.
     pub connections: BTreeMap<ConnectionId, Connection>,
+    /// The connections that an engine has written to or closed, until the test takes them.
+    pub changed: BTreeSet<ConnectionId>,
     /// The content of all rings with its receivers, oldest first.
     pub rings: VecDeque<(ShardId, Transit)>,
     /// Entries for other nodes, with their source shard and peer number.
@@ -170,7 +172,7 @@ impl<H: Hook + Default> Node<H> {
         now: Instant,
         call: impl FnOnce(&mut Engine, Instant, &mut Outputs) -> T,
     ) -> T {
-        let result = call(&mut self.engines[shard.index()], now, &mut self.out);
+        let result = call_engine(|| call(&mut self.engines[shard.index()], now, &mut self.out));
         self.perform(shard, now);
         result
     }
@@ -178,8 +180,9 @@ impl<H: Hook + Default> Node<H> {
     /// Gives an engine an input and performs its outputs.
     pub fn input(&mut self, shard: ShardId, input: Input, now: Instant) {
         self.has_input[shard.index()] = true;
-        self.engines[shard.index()].handle_input(input, now, &mut self.out);
-        self.perform(shard, now);
+        self.call(shard, now, |engine, now, out| {
+            engine.handle_input(input, now, out);
+        });
     }
 
     /// Tells a shard that each of its rings has this many free slots.
@@ -201,7 +204,7 @@ impl<H: Hook + Default> Node<H> {
         peer: SocketAddr,
         now: Instant,
     ) -> Result<(), Refused> {
-        let key = self.engines[shard.index()].accepted(ListenerId(0), peer, now)?;
+        let key = call_engine(|| self.engines[shard.index()].accepted(ListenerId(0), peer, now))?;
         self.connections.insert(id, Connection::default());
         self.attach(id, shard, key);
         Ok(())
@@ -258,7 +261,8 @@ impl<H: Hook + Default> Node<H> {
             None => return false,
             Some((to, Transit::Input(input))) => self.input(to, input, now),
             Some((to, Transit::Handover(handover, id))) => {
-                let connection = self.engines[to.index()].accept_handover(&handover, now);
+                let engine = &mut self.engines[to.index()];
+                let connection = call_engine(|| engine.accept_handover(&handover, now));
                 if self.connections.get(&id).is_some_and(|it| !it.is_closed) {
                     self.attach(id, to, connection);
                     self.send(id, &[], now);
@@ -357,7 +361,10 @@ impl<H: Hook + Default> Node<H> {
     }
 
     fn perform(&mut self, shard: ShardId, now: Instant) {
-        self.engines[shard.index()].divert_proxied(&mut self.out);
+        // Like the runtime, which skips this if there is no output.
+        if !self.out.is_empty() {
+            call_engine(|| self.engines[shard.index()].divert_proxied(&mut self.out));
+        }
         let mut out = take(&mut self.out);
         for output in out.actions.drain(..) {
             if let Some(output) = self.hook.output(shard, output) {
@@ -392,6 +399,7 @@ impl<H: Hook + Default> Node<H> {
             Output::Close { connection, .. } => {
                 let id = self.detach(from, connection);
                 self.connection_mut(id).is_closed = true;
+                self.changed.insert(id);
             }
             Output::Control(_) => {}
             Output::Durable { to, through } => push(to, Input::Durable { from, through }),
@@ -439,6 +447,7 @@ impl<H: Hook + Default> Node<H> {
         if self.is_manual {
             self.connection_mut(id).unreported += size;
         }
+        self.changed.insert(id);
         self.completions.push((key, size));
         self.sends += 1;
     }
