@@ -1,6 +1,6 @@
 //! Bytes allocated for remote filters and for claims. `perf gate` divides them by the entry count.
 //!
-//! `cargo run --release -p cluster-link --example held_bytes -- exact|wildcard|claim COUNT`
+//! `cargo run -p cluster-link --example held_bytes -- exact|wildcard|claim COUNT`
 #![expect(clippy::print_stdout, reason = "a program, not a library")]
 
 #[path = "fleet/peers.rs"]

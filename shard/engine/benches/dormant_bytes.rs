@@ -3,7 +3,7 @@
 //! Creates offline persistent sessions on two shards and prints the heap growth, which `perf gate` divides by their number.
 //!
 //! ```sh
-//! cargo run --release -p shard-engine --example dormant_bytes -- --subscribed --sessions 100000
+//! cargo run -p shard-engine --example dormant_bytes -- --subscribed --sessions 100000
 //! ```
 //!
 //! | option | |
@@ -17,7 +17,7 @@
     reason = "a program, not a library"
 )]
 
-#[path = "publish_cost/bench.rs"]
+#[path = "harness/bench.rs"]
 mod bench;
 
 use allocation_counter::measure;

@@ -13,7 +13,7 @@
     reason = "a program that measures time, not a library"
 )]
 
-#[path = "publish_cost/bench.rs"]
+#[path = "harness/bench.rs"]
 mod bench;
 
 use std::time::{Duration, Instant};

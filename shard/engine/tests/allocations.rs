@@ -1,38 +1,44 @@
 //! Allocations per message in the steady state.
 
-#[path = "../benches/publish_cost/bench.rs"]
+#[path = "../benches/harness/bench.rs"]
 mod bench;
 
 use allocation_counter::measure;
-use bench::{Bench, BenchSettings};
+use bench::{Bench, BenchSettings, Kind, Topics};
 use wire_message::Qos;
 use wire_mqtt::Version;
 
 #[test]
-fn a_qos_0_publish_to_one_subscriber_of_the_same_shard_allocates_nothing() {
-    for version in [Version::V311, Version::V5] {
-        let mut bench = Bench::new(BenchSettings::new(version, 1));
-        bench.run(1_000);
+fn a_qos_0_publish_within_one_shard_allocates_nothing() {
+    let changes: [fn(&mut BenchSettings); 16] = [
+        |_| {},
+        |it| it.version = Version::V311,
+        |it| it.batch = 20,
+        |it| it.publishers = 50,
+        |it| it.subscribers = 100,
+        |it| it.topics = Topics::New,
+        |it| it.kind = Kind::Alias,
+        |it| it.kind = Kind::Expiry,
+        |it| it.kind = Kind::General,
+        |it| it.kind = Kind::Property,
+        |it| it.has_cached_acl = true,
+        |it| it.rules = 1,
+        |it| it.rules = 10,
+        |it| it.other_rules = 1_000,
+        |it| it.hooked = Some("site/plant7/#"),
+        |it| it.hooked = Some("site/area1/#"),
+    ];
+    for change in changes {
+        let mut settings = BenchSettings::new(Version::V5, 1);
+        change(&mut settings);
+        let mut bench = Bench::new(settings);
+        bench.run(settings.warm_up());
         let before = bench.delivered();
         let counted = measure(|| bench.run(10_000));
-        assert_eq!(bench.delivered() - before, 10_000);
-        assert_eq!(counted.count_total, 0, "{version:?}: {counted:?}");
+        let deliveries = 10_000 * settings.subscribers as u64;
+        assert_eq!(bench.delivered() - before, deliveries, "{settings:?}");
+        assert_eq!(counted.count_total, 0, "{settings:?}: {counted:?}");
     }
-}
-
-#[test]
-fn rules_without_output_allocate_nothing() {
-    let mut bench = Bench::new(BenchSettings {
-        rules: 10,
-        ..BenchSettings::new(Version::V5, 1)
-    });
-    bench.run(100);
-    let counted = measure(|| bench.run(1_000));
-    assert_eq!(
-        (bench.delivered(), counted.count_total),
-        (1_100, 0),
-        "{counted:?}"
-    );
 }
 
 #[test]

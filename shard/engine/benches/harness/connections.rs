@@ -1,37 +1,13 @@
-//! Connection churn, idle clients and offline sessions.
+//! Idle clients and offline sessions.
 
 use std::time::Duration;
 
 use shard_engine::Input;
 use wire_message::ClientId;
-use wire_mqtt::{Connect, Disconnect, Packet, ReasonCode};
 
-use super::{Bench, NOW, SEED, counted_input};
+use super::{Bench, NOW, SEED};
 
 impl Bench {
-    /// Connects and disconnects one client repeatedly.
-    #[allow(dead_code, reason = "the benchmark has more options than the test")]
-    pub(crate) fn churn(&mut self, times: usize) {
-        let version = self.settings.version;
-        let name = self.name_on(0, "v");
-        let encoded = |packet: &Packet<'_>| {
-            let mut bytes = Vec::new();
-            packet.encode(version, &mut bytes).expect("valid");
-            bytes
-        };
-        let first = encoded(&Packet::Connect(Connect::new(version, &name)));
-        let last = encoded(&Packet::Disconnect(Disconnect::new(ReasonCode::Success)));
-        let client = self.clients.len();
-        self.accept(0, client);
-        for _ in 0..times {
-            for packet in [&first, &last] {
-                self.clients[client].unsent.extend_from_slice(packet);
-                self.send(client);
-            }
-            self.accept(0, client);
-        }
-    }
-
     /// Connects idle clients.
     #[allow(dead_code, reason = "used by one benchmark")]
     pub(crate) fn connect_idle(&mut self, clients: usize) {
@@ -68,7 +44,7 @@ impl Bench {
             let connection = self.clients[client].key;
             self.clients[client].unsent.clear();
             let lost = Input::Closed { connection };
-            counted_input(&mut self.engines[shard], lost, &mut self.outs[shard]);
+            self.engines[shard].handle_input(lost, NOW, &mut self.outs[shard]);
             self.perform(shard);
             self.end_turns();
         }

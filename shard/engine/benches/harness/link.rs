@@ -29,12 +29,7 @@ pub(crate) struct Link {
 
 impl Link {
     /// Connects node `from` with the engine of the other one.
-    pub(crate) fn new(
-        from: usize,
-        is_compressed: bool,
-        to: &mut Engine,
-        out: &mut Outputs,
-    ) -> Self {
+    pub(crate) fn new(from: usize, to: &mut Engine, out: &mut Outputs) -> Self {
         let origin = Origin {
             node: NodeId([u8::try_from(from).expect("two nodes"); 16]),
             run: 1,
@@ -47,9 +42,6 @@ impl Link {
             shards: 1,
         };
         let mut outbound = OutboundLink::new(origin, OTHER, NOW);
-        if is_compressed {
-            outbound.compress();
-        }
         let (mut handshake, mut answer) = (Vec::new(), Vec::new());
         outbound.connect(&mut handshake);
         let hello = Hello::read(&handshake).expect("it is sound");
@@ -66,42 +58,39 @@ impl Link {
             bytes: Vec::new(),
         }
     }
-}
 
-/// Passes a ring entry to the link.
-#[inline(never)]
-pub(crate) fn counted_push(engine: &mut Engine, link: &mut Link, entry: RingMessage) {
-    engine.push_to_node(&mut link.outbound, entry, NOW);
-}
-
-/// Transfers pending bytes to the other node, and returns whether there were any.
-#[inline(never)]
-pub(crate) fn counted_carry(link: &mut Link, to: &mut Engine, out: &mut Outputs) -> bool {
-    link.outbound.write(WRITE_BYTES, &mut link.bytes);
-    if link.bytes.is_empty() {
-        return false;
+    /// Passes a ring entry to the link.
+    pub(crate) fn push(&mut self, engine: &mut Engine, entry: RingMessage) {
+        engine.push_to_node(&mut self.outbound, entry, NOW);
     }
-    let (inbound, bytes) = (link.inbound, &link.bytes);
-    let taken = link.receiver.handle_bytes(bytes, |number, content| {
-        let taken = to.frame_arrived(inbound, number, content, NOW, out);
-        taken.expect("the other node makes sense");
-    });
-    taken.expect("frames are sound");
-    link.bytes.clear();
-    to.handle_timeout(NOW, out);
-    true
-}
 
-/// Returns acknowledgements and flow control credit to the sender.
-#[inline(never)]
-pub(crate) fn counted_progress(link: &mut Link, from: &mut Engine, to: &Engine, out: &mut Outputs) {
-    let done = to.settled_frames(link.inbound);
-    while link.settled < done {
-        link.settled += 1;
-        link.receiver.settle(link.settled);
+    /// Transfers pending bytes to the other node, and returns whether there were any.
+    pub(crate) fn carry(&mut self, to: &mut Engine, out: &mut Outputs) -> bool {
+        self.outbound.write(WRITE_BYTES, &mut self.bytes);
+        if self.bytes.is_empty() {
+            return false;
+        }
+        let (inbound, bytes) = (self.inbound, &self.bytes);
+        let taken = self.receiver.handle_bytes(bytes, |number, content| {
+            let taken = to.frame_arrived(inbound, number, content, NOW, out);
+            taken.expect("the other node makes sense");
+        });
+        taken.expect("frames are sound");
+        self.bytes.clear();
+        to.handle_timeout(NOW, out);
+        true
     }
-    link.receiver.write(&mut link.bytes);
-    link.outbound.handle_bytes(&link.bytes).expect("they agree");
-    link.bytes.clear();
-    from.serve_node(&mut link.outbound, NOW, out);
+
+    /// Returns acknowledgements and flow control credit to the sender.
+    pub(crate) fn acknowledge(&mut self, from: &mut Engine, to: &Engine, out: &mut Outputs) {
+        let done = to.settled_frames(self.inbound);
+        while self.settled < done {
+            self.settled += 1;
+            self.receiver.settle(self.settled);
+        }
+        self.receiver.write(&mut self.bytes);
+        self.outbound.handle_bytes(&self.bytes).expect("they agree");
+        self.bytes.clear();
+        from.serve_node(&mut self.outbound, NOW, out);
+    }
 }

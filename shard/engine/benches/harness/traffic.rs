@@ -8,9 +8,7 @@ use std::num::NonZeroU16;
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{Packet, PacketId, Publish, UserProperties};
 
-use super::{Bench, BenchSettings, SEED, rules};
-
-const PAYLOAD: [u8; 256] = [b'x'; 256];
+use super::{Bench, BenchSettings, rules};
 
 /// The offset of the topic: one byte of flags, two of packet length and two of topic length.
 const TOPIC_AT: usize = 5;
@@ -23,20 +21,8 @@ const PAIR_AT: usize = TOPIC_AT + "site/plant7/line".len();
 pub(crate) enum Topics {
     /// One for each publisher, and all subscribers get all.
     Same,
-    /// One for each publisher, with a subscriber of its own.
-    Pairs,
     /// A new one for each message, to the publisher's subscriber.
     New,
-}
-
-impl Topics {
-    pub(crate) fn named(name: &str) -> Option<Self> {
-        match name {
-            "pairs" => Some(Self::Pairs),
-            "new" => Some(Self::New),
-            _ => None,
-        }
-    }
 }
 
 /// The feature that messages use.
@@ -45,26 +31,9 @@ pub(crate) enum Kind {
     Plain,
     Alias,
     Expiry,
-    /// An expiry interval, and a setting that turns the fast path off.
+    /// An expiry interval, a user property, and a setting that turns the fast path off.
     General,
     Property,
-    Retained,
-    /// Plain messages to a shared subscription.
-    Shared,
-}
-
-impl Kind {
-    pub(crate) fn named(name: &str) -> Option<Self> {
-        match name {
-            "alias" => Some(Self::Alias),
-            "expiry" => Some(Self::Expiry),
-            "general" => Some(Self::General),
-            "property" => Some(Self::Property),
-            "retained" => Some(Self::Retained),
-            "shared" => Some(Self::Shared),
-            _ => None,
-        }
-    }
 }
 
 impl BenchSettings {
@@ -96,37 +65,22 @@ impl Bench {
         let settings = self.settings;
         let subscribers = match settings.topics {
             Topics::Same => settings.subscribers,
-            Topics::Pairs | Topics::New => settings.publishers,
+            Topics::New => settings.publishers,
         };
         for number in 0..subscribers {
             let name = format!("s{number}-");
-            let client = self.connect(self.shard_of(&name, settings.shards - 1), &name);
-            let share = if settings.kind == Kind::Shared {
-                "$share/g/"
-            } else {
-                ""
-            };
+            let client = self.connect(settings.shards - 1, &name);
             let filter = match settings.topics {
                 Topics::Same if settings.publishers > 1 => "site/plant7/+/t1".into(),
-                Topics::Same | Topics::Pairs => self.topic_of(number),
+                Topics::Same => self.topic_of(number),
                 Topics::New => format!("site/plant7/line{number:04}/+"),
             };
-            self.subscribe(client, &format!("{share}{filter}"));
+            self.subscribe(client, &filter);
         }
         for number in 0..settings.publishers {
             let name = format!("p{number}-");
-            let client = self.connect(self.shard_of(&name, 0), &name);
+            let client = self.connect(0, &name);
             self.add_publisher(client, &self.topic_of(number));
-        }
-    }
-
-    /// A client's shard, which is pseudorandom if clients are spread.
-    fn shard_of(&self, name: &str, otherwise: usize) -> usize {
-        let chance = usize::from(SEED.hash(name.as_bytes()).to_le_bytes()[7]);
-        if self.settings.is_spread {
-            chance % self.settings.shards
-        } else {
-            otherwise
         }
     }
 
@@ -136,31 +90,23 @@ impl Bench {
                 format!("site/plant7/line{publisher}/t1")
             }
             Topics::Same => "site/plant7/line3/t1".into(),
-            Topics::Pairs => format!("site/plant7/line{publisher:04}/t1"),
             Topics::New => format!("site/plant7/line{publisher:04}/00000000"),
         }
     }
 
     fn add_publisher(&mut self, client: usize, topic: &str) {
         let settings = self.settings;
-        let payload = if settings.rules > 0 {
-            rules::PAYLOAD
-        } else {
-            &PAYLOAD
-        };
-        let mut publish = Publish::new(TopicRef::new(topic).expect("valid"), payload);
-        match settings.kind {
-            Kind::Alias => {
-                publish.properties.topic_alias = NonZeroU16::new(1);
-                self.feed(client, &Packet::Publish(publish));
-                publish.topic = None;
-            }
-            Kind::Expiry | Kind::General => publish.properties.expiry_interval_s = Some(60),
-            Kind::Property => {
-                publish.properties.user_properties = UserProperties::new(&[("site", "plant7")]);
-            }
-            Kind::Retained => publish.retain = true,
-            Kind::Plain | Kind::Shared => {}
+        let mut publish = Publish::new(TopicRef::new(topic).expect("valid"), rules::PAYLOAD);
+        if settings.kind == Kind::Alias {
+            publish.properties.topic_alias = NonZeroU16::new(1);
+            self.feed(client, &Packet::Publish(publish));
+            publish.topic = None;
+        }
+        if matches!(settings.kind, Kind::Expiry | Kind::General) {
+            publish.properties.expiry_interval_s = Some(60);
+        }
+        if matches!(settings.kind, Kind::Property | Kind::General) {
+            publish.properties.user_properties = UserProperties::new(&[("site", "plant7")]);
         }
         publish.qos = settings.qos;
         if publish.qos != Qos::AtMostOnce {

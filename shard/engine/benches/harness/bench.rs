@@ -1,4 +1,4 @@
-//! Publishers, subscribers, and the engines between them.
+//! Publishers, subscribers, and the engines between them. It allocates nothing per message, unlike `shard/testkit`.
 
 mod connections;
 mod link;
@@ -7,13 +7,12 @@ mod replication;
 mod rules;
 mod traffic;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{
     AclTrigger, ConnectionKey, ControlInput, ControlOutput, Engine, EventSettings, ExternalAccess,
-    Input, ListenerId, Next, Output, Outputs, Permission, Received, Settings, ShardInfo,
+    Input, ListenerId, Next, Output, Outputs, Permission, Settings, ShardInfo,
 };
 use shard_topics::RouteVersions;
 use store_memory::MemoryStore;
@@ -24,7 +23,7 @@ use wire_mqtt::{
     SubscribeProperties, Version, frame,
 };
 
-use link::{Link, OTHER, counted_carry, counted_progress, counted_push};
+use link::{Link, OTHER};
 pub(crate) use traffic::{Kind, Topics};
 
 const SEED: Seed = Seed(1);
@@ -32,19 +31,14 @@ const NOW: Instant = Instant::from_secs(1);
 
 /// What is measured.
 #[derive(Clone, Copy, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent switches")]
 pub(crate) struct BenchSettings {
     pub(crate) version: Version,
     /// With 2, the publishers are on the first shard and the subscribers on the second.
     pub(crate) shards: usize,
-    /// Whether publishers and subscribers are on all shards instead.
-    pub(crate) is_spread: bool,
     pub(crate) topics: Topics,
     pub(crate) kind: Kind,
     /// Whether these are shards of different nodes.
     pub(crate) is_cluster: bool,
-    /// Whether the link between nodes is compressed.
-    pub(crate) compressed: bool,
     pub(crate) qos: Qos,
     /// Each with a topic of its own, below one filter if there are several.
     pub(crate) publishers: usize,
@@ -69,11 +63,9 @@ impl BenchSettings {
         Self {
             version,
             shards,
-            is_spread: false,
             topics: Topics::Same,
             kind: Kind::Plain,
             is_cluster: false,
-            compressed: false,
             qos: Qos::AtMostOnce,
             publishers: 1,
             subscribers: 1,
@@ -115,7 +107,6 @@ pub(crate) struct Bench {
     packet_id_at: usize,
     next_id: u16,
     delivered: u64,
-    connacks: u64,
     /// Messages published, for new topics.
     sequence: usize,
 }
@@ -176,7 +167,6 @@ impl Bench {
             packet_id_at: 0,
             next_id: 1,
             delivered: 0,
-            connacks: 0,
             sequence: 0,
         };
         bench.connect_engines();
@@ -213,7 +203,7 @@ impl Bench {
         }
         for (from, to) in [(0, 1), (1, 0)] {
             let (engine, out) = (&mut self.engines[to], &mut self.outs[to]);
-            let link = Link::new(from, self.settings.compressed, engine, out);
+            let link = Link::new(from, engine, out);
             self.links.push(link);
         }
         self.carry();
@@ -229,7 +219,7 @@ impl Bench {
             is_idle = true;
             for (from, to) in [(0, 1), (1, 0)] {
                 let (link, out) = (&mut self.links[from], &mut self.outs[to]);
-                is_idle &= !counted_carry(link, &mut self.engines[to], out);
+                is_idle &= !link.carry(&mut self.engines[to], out);
                 self.perform(to);
                 let [one, other] = &mut self.engines[..] else {
                     unreachable!("there are two nodes");
@@ -240,7 +230,7 @@ impl Bench {
                     (other, one)
                 };
                 let (link, out) = (&mut self.links[from], &mut self.outs[from]);
-                counted_progress(link, here, there, out);
+                link.acknowledge(here, there, out);
                 self.perform(from);
             }
         }
@@ -250,7 +240,7 @@ impl Bench {
     fn end_turns(&mut self) {
         if self.settings.is_cluster {
             for node in 0..2 {
-                counted_end(&mut self.engines[node], &mut self.outs[node]);
+                self.engines[node].end_turn(NOW, &mut self.outs[node]);
                 self.perform(node);
             }
             return self.carry();
@@ -259,7 +249,7 @@ impl Bench {
             return;
         }
         for shard in 0..self.engines.len() {
-            counted_end(&mut self.engines[shard], &mut self.outs[shard]);
+            self.engines[shard].end_turn(NOW, &mut self.outs[shard]);
             self.perform(shard);
         }
     }
@@ -276,12 +266,6 @@ impl Bench {
         (&mut self.engines[0], NOW)
     }
 
-    /// CONNACKs so far.
-    #[allow(dead_code, reason = "the benchmark has more options than the test")]
-    pub(crate) const fn connacks(&self) -> u64 {
-        self.connacks
-    }
-
     /// Feeds a client's send buffer to its engine.
     fn send(&mut self, client: usize) {
         let Client { shard, key, unsent } = &mut self.clients[client];
@@ -290,7 +274,7 @@ impl Bench {
         let mut start = 0;
         while start < bytes.len() {
             let out = &mut self.outs[shard];
-            let received = counted_received(&mut self.engines[shard], key, &bytes[start..], out);
+            let received = self.engines[shard].received(key, &bytes[start..], NOW, out);
             start += received.consumed;
             self.perform(shard);
             if received.next == Next::Paused {
@@ -318,7 +302,7 @@ impl Bench {
                     // Entries arrive at once.
                     slots: usize::MAX,
                 };
-                counted_input(&mut self.engines[from], input, &mut self.outs[from]);
+                self.engines[from].handle_input(input, NOW, &mut self.outs[from]);
                 self.perform(from);
             }
         }
@@ -359,7 +343,8 @@ impl Bench {
     /// Opens a connection for a new or existing client.
     fn accept(&mut self, shard: usize, client: usize) {
         let peer = "127.0.0.1:5000".parse().expect("valid");
-        let key = counted_accepted(&mut self.engines[shard], peer);
+        let accepted = self.engines[shard].accepted(ListenerId(0), peer, NOW);
+        let key = accepted.expect("nothing limits connections");
         let clients_by_connection = &mut self.clients_by_connection[shard];
         clients_by_connection.resize(
             clients_by_connection.len().max(key.index() as usize + 1),
@@ -421,27 +406,22 @@ impl Bench {
                     bytes,
                     packet_id,
                 );
-                counted_sent(
-                    &mut self.engines[shard],
-                    connection,
-                    length,
-                    &mut self.sent_outputs,
-                );
+                self.engines[shard].sent(connection, length, NOW, &mut self.sent_outputs);
                 assert!(self.sent_outputs.is_empty(), "clients are fast");
             }
             Output::Push { entry, .. } if self.settings.is_cluster => {
-                counted_push(&mut self.engines[shard], &mut self.links[shard], entry);
+                self.links[shard].push(&mut self.engines[shard], entry);
             }
             Output::Push { to, entry } => {
                 let to = to.index();
                 let input = Input::Entry { from, entry };
-                counted_input(&mut self.engines[to], input, &mut self.outs[to]);
+                self.engines[to].handle_input(input, NOW, &mut self.outs[to]);
                 self.perform(to);
             }
             Output::Answer { to, answer } => {
                 let to = to.index();
                 let input = Input::Answer { from, answer };
-                counted_input(&mut self.engines[to], input, &mut self.outs[to]);
+                self.engines[to].handle_input(input, NOW, &mut self.outs[to]);
                 self.perform(to);
             }
             Output::Resume { .. }
@@ -452,7 +432,7 @@ impl Bench {
             Output::Durable { to, through } => {
                 let to = to.index();
                 let input = Input::Durable { from, through };
-                counted_input(&mut self.engines[to], input, &mut self.outs[to]);
+                self.engines[to].handle_input(input, NOW, &mut self.outs[to]);
                 self.perform(to);
             }
             Output::Store(batch) if self.settings.is_cluster => {
@@ -463,10 +443,10 @@ impl Bench {
             Output::Store(batch) => {
                 let through = batch.sequence;
                 let input = Input::Store(Event::Durable { through });
-                counted_input(&mut self.engines[shard], input, &mut self.outs[shard]);
+                self.engines[shard].handle_input(input, NOW, &mut self.outs[shard]);
                 self.perform(shard);
                 // The watermark goes to other shards in the next turn.
-                counted_end(&mut self.engines[shard], &mut self.outs[shard]);
+                self.engines[shard].end_turn(NOW, &mut self.outs[shard]);
                 self.perform(shard);
             }
             Output::Ask(id, read) => self.stores[shard].ask(ShardId(0), id, read),
@@ -490,7 +470,7 @@ impl Bench {
             ttl: Duration::from_hours(24),
         };
         let input = Input::Control(Box::new(answer));
-        counted_input(&mut self.engines[shard], input, &mut self.outs[shard]);
+        self.engines[shard].handle_input(input, NOW, &mut self.outs[shard]);
         self.perform(shard);
     }
 
@@ -503,10 +483,6 @@ impl Bench {
             let packet;
             (packet, rest) = rest.split_at(size as usize);
             let (first, id) = match packet[0] >> 4 {
-                2 => {
-                    self.connacks += 1;
-                    continue;
-                }
                 3 => {
                     self.delivered += 1;
                     let at = self.packet_id_at;
@@ -532,37 +508,4 @@ impl Bench {
 
 fn shard_id(shard: usize) -> ShardId {
     ShardId(u8::try_from(shard).expect("few shards"))
-}
-
-// The gate counts only the instructions inside functions named `counted_*`, so these wrap the engine calls.
-
-#[inline(never)]
-fn counted_accepted(engine: &mut Engine, peer: SocketAddr) -> ConnectionKey {
-    let accepted = engine.accepted(ListenerId(0), peer, NOW);
-    accepted.expect("nothing limits connections")
-}
-
-#[inline(never)]
-fn counted_end(engine: &mut Engine, out: &mut Outputs) {
-    engine.end_turn(NOW, out);
-}
-
-#[inline(never)]
-fn counted_input(engine: &mut Engine, input: Input, out: &mut Outputs) {
-    engine.handle_input(input, NOW, out);
-}
-
-#[inline(never)]
-fn counted_sent(engine: &mut Engine, key: ConnectionKey, bytes: u32, out: &mut Outputs) {
-    engine.sent(key, bytes, NOW, out);
-}
-
-#[inline(never)]
-fn counted_received(
-    engine: &mut Engine,
-    key: ConnectionKey,
-    bytes: &[u8],
-    out: &mut Outputs,
-) -> Received {
-    engine.received(key, bytes, NOW, out)
 }
