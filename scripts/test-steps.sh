@@ -9,6 +9,8 @@ PYTHON=$TOOLS/python/bin/python
 E2E=broker/server/tests/e2e
 # Keeps Python's bytecode out of the checkout.
 export PYTHONPYCACHEPREFIX=$CARGO_TARGET_DIR/pycache
+# Many containers set this. With the prefix, each process would then compile all that it imports, even the standard library.
+unset PYTHONDONTWRITEBYTECODE
 export PATH=$TOOLS/servers/bin:$PATH
 
 format() {
