@@ -5,11 +5,10 @@ use wire_mqtt::{RawPublish, Version};
 
 use crate::limits::{PACKETS_BYTES_MAX, PACKETS_PER_TURN_MAX, SHARED_PAYLOAD_MIN};
 
-/// The bounds of a run. They do not apply to its first packet.
+/// The bounds of a run, besides [`PACKETS_BYTES_MAX`]. They do not apply to its first packet.
 #[derive(Debug)]
 pub(super) struct RunLimits {
     pub(super) packets_max: usize,
-    pub(super) bytes_max: usize,
     pub(super) packet_bytes_max: u32,
 }
 
@@ -17,7 +16,6 @@ impl RunLimits {
     /// What fits one ring entry.
     pub(super) const BATCH: Self = Self {
         packets_max: PACKETS_PER_TURN_MAX,
-        bytes_max: PACKETS_BYTES_MAX,
         packet_bytes_max: u32::MAX,
     };
 }
@@ -51,7 +49,7 @@ pub(super) fn measure_run(input: &[u8], version: Version, limits: &RunLimits) ->
         return (0, 0);
     };
     let (mut end, mut count) = (size as usize, 1);
-    let input = &input[..input.len().min(limits.bytes_max.max(end))];
+    let input = &input[..input.len().min(PACKETS_BYTES_MAX.max(end))];
     while let Some((next, size)) = RawPublish::parse(&input[end..], version)
         && input[end] == input[0]
         && next.topic == first.topic
@@ -80,9 +78,8 @@ mod tests {
     #[test]
     fn a_run_ends_at_another_topic_a_partial_packet_or_a_limit() {
         let (same, longer, other) = (packet(b'a', b"1"), packet(b'a', b"22"), packet(b'b', b"1"));
-        let limits = |packets_max, bytes_max| RunLimits {
+        let limits = |packets_max| RunLimits {
             packets_max,
-            bytes_max,
             ..RunLimits::BATCH
         };
         let short = RunLimits {
@@ -94,12 +91,14 @@ mod tests {
             ([&same[..], &longer, &same], RunLimits::BATCH, (19, 3)),
             ([&same[..], &other, &same], RunLimits::BATCH, (6, 1)),
             ([&same[..], &same, &same[..5]], RunLimits::BATCH, (12, 2)),
-            ([&same[..], &same, &same], limits(2, 100), (12, 2)),
-            ([&same[..], &same, &same], limits(9, 17), (12, 2)),
+            ([&same[..], &same, &same], limits(2), (12, 2)),
             ([&same[..], &longer, &same], short, (6, 1)),
         ] {
             let input = packets.concat();
             assert_eq!(measure_run(&input, Version::V311, &limits), expected);
         }
+        let many = same.repeat(PACKETS_BYTES_MAX);
+        let (size, _) = measure_run(&many, Version::V311, &limits(usize::MAX));
+        assert_eq!(size, PACKETS_BYTES_MAX / same.len() * same.len());
     }
 }
