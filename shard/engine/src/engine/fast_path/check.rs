@@ -184,7 +184,6 @@ impl<'a> FastCheck<'a> {
             let limits = RunLimits {
                 packets_max,
                 packet_bytes_max,
-                ..RunLimits::BATCH
             };
             let (size, all) = measure_run(input, version, &limits);
             (packets, count) = (&input[..size], all);
