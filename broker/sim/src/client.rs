@@ -1,367 +1,340 @@
-//! A conforming MQTT client with random behaviour.
+//! The simulated MQTT client of all runs. It records what it sends and sees in the history.
 //!
-//! `transport/client` implements the protocol. This module chooses actions and records the history.
+//! It has no transport and makes no choices: a script calls its verbs, and moves its bytes. `wire/client` implements the protocol.
 
-mod connect;
-mod connection;
 mod event;
-mod offline;
-mod pod;
 mod publish;
 mod receive;
-mod restart;
-mod script;
-mod session_state;
 mod subscribe;
 
-use core::time::Duration;
+use core::fmt::Arguments;
+use core::num::NonZeroU16;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use wire_client::{Acknowledge, Client as Protocol, Settings, State};
-use wire_message::{Instant, ShardId};
-use wire_mqtt::{ReasonCode, Version};
+use wire_message::{Instant, TopicRef};
+use wire_mqtt::{
+    Connect, ConnectProperties, Disconnect, DisconnectProperties, PacketId, ReasonCode, Version,
+    Will, WillProperties,
+};
 
-use self::connect::V3_EXPIRY_S;
-use self::connection::{AbandonedConnection, Connection, flush};
-use self::event::OwnedEvent;
-use self::pod::Pod;
-use self::session_state::SessionState;
-use crate::context::SimContext;
-use crate::history::{ClientNumber, Ending};
+pub(crate) use self::event::{Arrival, Event};
+use self::subscribe::Request;
+use crate::history::{
+    ClientNumber, Ending, History, PublishId, Published, Seq, SessionId, WillState,
+};
 use crate::links::LinkId;
-use crate::violation::{Checked, Violation, ensure};
+use crate::trace::Trace;
 
-/// Maximum in-flight QoS 1 and 2 publishes, unless the broker's limit is lower.
-const INFLIGHT_MAX: u16 = 20;
-
-/// The role of a client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// Subscribes to all topics and stays connected.
-    Observer,
-    /// Publishes and subscribes at random.
-    Ordinary,
-    /// Has only a shared subscription.
-    Member,
-    /// Has no persistent session, and exchanges messages only with other transient clients.
-    Transient,
+/// Where a client records what happens, and the time of that.
+pub(crate) struct Recorder<'a> {
+    pub(crate) now: Instant,
+    pub(crate) history: &'a mut History,
+    pub(crate) trace: &'a mut Trace,
 }
 
-/// How a client behaves now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Behavior {
-    /// Acts at random.
-    Random,
-    /// Stays connected or resumes its session, reads and acknowledges.
-    Quiescing,
-    /// Ends its session and disconnects.
-    Leaving,
+/// The parameters of a CONNECT packet.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ConnectOptions {
+    pub(crate) clean_start: bool,
+    /// With zero, the session ends with the connection.
+    pub(crate) expiry_s: u32,
+    pub(crate) keep_alive_s: u16,
+    /// Receive maximum; before 5.0 there is none.
+    pub(crate) receive_max: Option<NonZeroU16>,
+    /// Topic alias maximum.
+    pub(crate) aliases_max: u16,
+    /// The will, and its delay in seconds.
+    pub(crate) will: Option<(Published, u32)>,
+}
+
+/// The client's side of a connection.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    pub(crate) link: LinkId,
+    /// The parameters of its CONNECT, whose will is in the history.
+    pub(crate) options: ConnectOptions,
+    /// When that was sent.
+    pub(crate) begun: Seq,
+    /// Whether CONNACK arrived.
+    pub(crate) is_accepted: bool,
+    /// The deliveries that the script has yet to acknowledge, with their positions among the session's.
+    pub(crate) due: VecDeque<(PacketId, usize)>,
+    /// SUBSCRIBE and UNSUBSCRIBE without an answer.
+    requests: BTreeMap<PacketId, Request>,
+    /// The reason code of the broker's DISCONNECT.
+    pub(crate) disconnect_reason: Option<ReasonCode>,
+    unsent: Vec<u8>,
+    sent_bytes: u64,
+}
+
+impl Connection {
+    /// Offers the unsent bytes to a transport, which returns how many it has taken.
+    pub(crate) fn flush(&mut self, write: impl FnOnce(&[u8]) -> usize) {
+        if !self.unsent.is_empty() {
+            let taken = write(&self.unsent);
+            self.unsent.drain(..taken);
+            self.sent_bytes += taken as u64;
+        }
+    }
+
+    pub(crate) const fn is_flushed(&self) -> bool {
+        self.unsent.is_empty()
+    }
+
+    /// Whether a SUBSCRIBE or an UNSUBSCRIBE awaits its answer.
+    pub(crate) fn has_request(&self) -> bool {
+        !self.requests.is_empty()
+    }
+
+    /// The stream offset after the last encoded packet.
+    const fn end(&self) -> u64 {
+        self.sent_bytes + self.unsent.len() as u64
+    }
 }
 
 /// A client with its session state and its current connection.
 #[derive(Debug)]
 pub(crate) struct Client {
-    number: ClientNumber,
-    id: String,
-    version: Version,
-    kind: Kind,
+    pub(crate) number: ClientNumber,
+    pub(crate) id: String,
+    pub(crate) version: Version,
+    /// Whether its sessions read a stream or a queue.
+    pub(crate) reads_stream: bool,
+    /// Its latest session.
+    pub(crate) session: Option<SessionId>,
+    pub(crate) connection: Option<Connection>,
+    /// In-flight publishes by packet id.
+    pub(crate) outbound: BTreeMap<PacketId, PublishId>,
+    /// QoS 2 messages that arrived and were not released.
+    pub(crate) unreleased: BTreeSet<PacketId>,
+    settings: Settings,
     protocol: Protocol,
-    session_state: SessionState,
-    transport: Option<Connection>,
-    /// Connections that were left open when a new one was made.
-    abandoned: Vec<AbandonedConnection>,
-    stalled_until: Instant,
-    has_left: bool,
-    /// Whether an administrator has ever kicked the client.
-    was_kicked: bool,
-    /// Whether the client stays offline regardless of its behaviour.
-    stays_offline: bool,
-    /// The life of a member that is part of a deployment.
-    pod: Option<Pod>,
 }
 
 impl Client {
     /// A client that has never connected.
-    pub(crate) fn new(number: ClientNumber, kind: Kind, context: &mut SimContext) -> Self {
-        let versions = [
-            Version::V31,
-            Version::V311,
-            Version::V311,
-            Version::V5,
-            Version::V5,
-            Version::V5,
-        ];
-        let version = match kind {
-            Kind::Observer | Kind::Transient => Version::V5,
-            Kind::Ordinary | Kind::Member => context.rng.pick(&versions),
-        };
-        let protocol = Protocol::new(Settings {
-            acknowledge: Acknowledge::ByCaller,
-            inflight_max: INFLIGHT_MAX,
-            aliases_max: context.rng.pick(&[0, 0, 3]),
-        });
+    pub(crate) fn new(
+        number: ClientNumber,
+        id: String,
+        version: Version,
+        settings: Settings,
+    ) -> Self {
         Self {
             number,
-            id: number.id(),
-            version,
-            kind,
-            protocol,
-            session_state: SessionState::default(),
-            transport: None,
-            abandoned: Vec::new(),
-            stalled_until: Instant::ZERO,
-            has_left: false,
-            was_kicked: false,
-            stays_offline: false,
-            pod: None,
-        }
-    }
-
-    /// Runs one step. Returns a new transport, if any, and the shard that must accept it.
-    pub(crate) fn act(
-        &mut self,
-        behavior: Behavior,
-        context: &mut SimContext,
-    ) -> Result<Option<(ShardId, LinkId)>, Violation> {
-        self.note_alive(context);
-        self.poll_abandoned(context)?;
-        if behavior != Behavior::Random {
-            self.stalled_until = self.stalled_until.min(context.now);
-        }
-        if self.transport.is_none() {
-            let is_absent =
-                behavior != Behavior::Leaving && self.pod.is_some_and(|it| !it.runs(context));
-            if self.stays_offline || is_absent || context.is_stopping {
-                return Ok(None);
-            }
-            return self.maybe_connect(behavior, context);
-        }
-        if self.stalled_until <= context.now {
-            self.read(context)?;
-        }
-        self.acknowledge(behavior, context)?;
-        self.ping_if_due(context)?;
-        let arrival = match behavior {
-            Behavior::Random => self.follow_script(context)?,
-            Behavior::Quiescing => {
-                if matches!(self.kind, Kind::Observer | Kind::Transient) || self.pod.is_some() {
-                    self.subscribe_once(context)?;
-                }
-                None
-            }
-            Behavior::Leaving => {
-                self.leave(context)?;
-                None
-            }
-        };
-        if let Some(transport) = &mut self.transport {
-            flush(transport.link, &mut transport.unsent, context);
-        }
-        Ok(arrival)
-    }
-
-    /// Records that the session exists now, if the client can be sure of that.
-    fn note_alive(&self, context: &mut SimContext) {
-        let state = &self.session_state;
-        let is_lasting = state.expiry_s >= V3_EXPIRY_S && !state.is_uncertain;
-        let is_alive = match &self.transport {
-            Some(it) if it.is_accepted => {
-                is_lasting || context.links[it.link].detached_at.is_none()
-            }
-            Some(it) => is_lasting && !it.options.clean_start && it.options.expiry_s >= V3_EXPIRY_S,
-            None => is_lasting,
-        };
-        if let Some(session) = state
-            .session
-            .filter(|_| is_alive && self.kind == Kind::Member)
-        {
-            let now = context.history.next();
-            context.history.session(session).alive_until = now;
-        }
-    }
-
-    /// Marks the client as kicked, so that it expects the disconnect. Returns its id.
-    pub(crate) fn kicked(&mut self) -> String {
-        self.was_kicked = true;
-        self.id.clone()
-    }
-
-    /// Describes the pending work, for failure reports.
-    pub(crate) fn state(&self) -> String {
-        let Self {
             id,
-            session_state,
-            transport,
-            abandoned,
-            ..
-        } = self;
-        format!(
-            "{id} {:?} {session_state:?} {transport:?} abandoned {abandoned:?}",
-            self.protocol.state()
-        )
+            version,
+            reads_stream: false,
+            session: None,
+            connection: None,
+            outbound: BTreeMap::new(),
+            unreleased: BTreeSet::new(),
+            settings,
+            protocol: Protocol::new(settings),
+        }
     }
 
-    /// The transport in use.
-    pub(crate) fn link(&self) -> Option<LinkId> {
-        self.transport.as_ref().map(|transport| transport.link)
-    }
-
-    /// Whether no work is pending.
-    pub(crate) fn has_no_work(&self) -> bool {
-        self.abandoned.is_empty()
-            && self.session_state.outbound.is_empty()
-            && self.session_state.unreleased.is_empty()
-            && self.transport.as_ref().is_none_or(Connection::has_no_work)
-    }
-
-    /// Whether the client is connected.
+    /// Whether CONNACK has arrived, and no DISCONNECT.
     pub(crate) fn is_connected(&self) -> bool {
         self.protocol.state() == State::Connected
     }
 
-    /// Whether the client is connected and has no pending request.
-    pub(crate) fn is_served(&self) -> bool {
-        self.is_connected() && self.has_no_work()
+    /// Whether it has no connection, or the broker has sent DISCONNECT or refused it.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.protocol.state() == State::Closed
     }
 
-    /// Whether the client is connected or deliberately offline.
-    pub(crate) fn is_settled(&self) -> bool {
-        self.is_connected() || self.stays_offline || self.pod.is_some_and(|it| it.has_exited)
+    /// The transport in use.
+    pub(crate) fn link(&self) -> Option<LinkId> {
+        self.connection.as_ref().map(|it| it.link)
     }
 
-    /// Whether the client has no connection.
-    pub(crate) const fn is_gone(&self) -> bool {
-        self.transport.is_none()
-    }
-
-    /// Whether the client has ended its session and disconnected.
-    pub(crate) const fn has_left(&self) -> bool {
-        self.has_left
-    }
-
-    /// Reads and handles incoming packets.
-    fn read(&mut self, context: &mut SimContext) -> Checked {
-        let Some(transport) = &mut self.transport else {
-            return Ok(());
+    /// Whether it has nothing to send or to acknowledge, and waits for no answer.
+    pub(crate) fn has_no_work(&self) -> bool {
+        let is_idle = |it: &Connection| {
+            it.is_accepted && it.due.is_empty() && !it.has_request() && it.is_flushed()
         };
-        let (bytes, is_at_end) = transport.read(context);
-        let mut events = Vec::new();
-        self.protocol
-            .handle_input(&bytes, context.now, &mut transport.unsent, |event| {
-                events.push(OwnedEvent::from(event));
-            })
-            .map_err(|error| Violation::new("well_formed", format!("{}: {error}", self.id)))?;
-        for event in events {
-            self.handle(event, context)?;
-        }
-        if is_at_end {
-            self.closed_by_broker(context)?;
-        }
-        Ok(())
+        self.outbound.is_empty()
+            && self.unreleased.is_empty()
+            && self.connection.as_ref().is_none_or(is_idle)
     }
 
-    /// Polls abandoned connections until the broker closes them.
-    fn poll_abandoned(&mut self, context: &mut SimContext) -> Checked {
-        for old in &mut self.abandoned {
-            old.act(self.version, context)?;
+    /// Sends CONNECT on a new connection. The script has ended the previous one.
+    pub(crate) fn connect(&mut self, mut options: ConnectOptions, to: &mut Recorder<'_>) -> LinkId {
+        assert!(self.connection.is_none(), "a client uses one connection");
+        let link = to.history.begin_connection(Some(self.number));
+        let will = options.will.take().map(|(mut will, delay_s)| {
+            (will.publisher, will.will) = (self.number, Some(WillState::Open));
+            (to.history.publish(will), delay_s)
+        });
+        to.history.connection(link).will = will;
+        self.log(
+            format_args!("CONNECT {link:?} {options:?}, will {will:?}"),
+            to,
+        );
+        if options.clean_start {
+            self.end_session(to);
         }
-        for position in (0..self.abandoned.len()).rev() {
-            if !self.abandoned[position].is_over() {
-                continue;
-            }
-            let old = self.abandoned.swap_remove(position);
-            let is_broken = context.links[old.link].is_broken;
-            let got_disconnect = old.disconnect_reason == Some(ReasonCode::SessionTakenOver);
-            let is_silent = self.version != Version::V5 || is_broken || old.sent_disconnect;
-            // [v5 3.1.4-3]: a takeover sends DISCONNECT, unless one was already sent.
-            ensure(
-                old.disconnect_reason.is_some() || is_silent || !old.is_accepted,
-                "takeover",
-                || {
-                    format!(
-                        "{} was taken over on {:?} without DISCONNECT",
-                        self.id, old.link
-                    )
-                },
-            )?;
-            context.stats.taken_over += u64::from(got_disconnect);
-            let now = context.now;
-            context
-                .links
-                .close_by_client(old.link, now, &mut context.rng);
-            context.progress += 1;
-        }
-        Ok(())
-    }
-
-    /// The broker closed the connection, or it broke.
-    fn closed_by_broker(&mut self, context: &mut SimContext) -> Checked {
-        let Some(transport) = self.transport.take() else {
-            return Ok(());
-        };
-        self.protocol.connection_lost();
-        let is_broken = context.links[transport.link].is_broken;
-        let ending = if is_broken {
-            Ending::Broken
-        } else {
-            Ending::ByBroker
-        };
-        context.log(format_args!(
-            "{} lost {:?}: {ending:?}",
-            self.id, transport.link
-        ));
-        let now = context.now;
-        context
-            .links
-            .close_by_client(transport.link, now, &mut context.rng);
-        self.ended(&transport, ending, context);
-        // [v5 4.13.2-1]
-        let got_disconnect = transport.disconnect_reason == Some(ReasonCode::ServerShuttingDown)
-            || (transport.disconnect_reason == Some(ReasonCode::QuotaExceeded)
-                && context.may_disk_fail())
-            || (transport.disconnect_reason == Some(ReasonCode::AdministrativeAction)
-                && self.was_kicked);
-        let is_silent = is_broken || self.version != Version::V5 || !context.is_stopping;
-        ensure(
-            got_disconnect || is_silent || !transport.is_accepted,
-            "stop",
-            || {
-                format!(
-                    "{} got {:?} when the broker stopped",
-                    self.id, transport.disconnect_reason
-                )
+        let will = will.map(|(id, delay_s)| {
+            let message = to.history.message(id);
+            (message, message.payload(id), delay_s)
+        });
+        let will = will.as_ref().map(|(message, payload, delay_s)| Will {
+            topic: TopicRef::new(&message.topic).expect("the simulator's topics are valid"),
+            payload,
+            qos: message.qos,
+            retain: message.retain,
+            properties: WillProperties {
+                delay_interval_s: (*delay_s > 0).then_some(*delay_s),
+                ..WillProperties::default()
             },
-        )?;
-        let may_refuse = context.plan.may_refuse()
-            || self.was_kicked
-            || context.is_stopping
-            || context.may_disk_fail()
-            || (!transport.is_accepted && context.may_be_overloaded());
-        let has_stalled = context.now.since(self.stalled_until) < Duration::from_mins(1)
-            && self.stalled_until != Instant::ZERO;
-        ensure(is_broken || has_stalled || may_refuse, "isolation", || {
-            format!(
-                "{} was disconnected without cause: {:?}",
-                self.id, transport.disconnect_reason
-            )
-        })
+        });
+        let connect = Connect {
+            clean_start: options.clean_start,
+            keep_alive_s: options.keep_alive_s,
+            will,
+            properties: ConnectProperties {
+                session_expiry_interval_s: (options.expiry_s > 0).then_some(options.expiry_s),
+                receive_maximum: options.receive_max,
+                topic_alias_maximum: (options.aliases_max > 0).then_some(options.aliases_max),
+                ..ConnectProperties::default()
+            },
+            ..Connect::new(self.version, &self.id)
+        };
+        let mut unsent = Vec::new();
+        let sent = self.protocol.connect(&connect, to.now, &mut unsent);
+        sent.expect("the packet is valid");
+        self.connection = Some(Connection {
+            link,
+            options,
+            begun: to.history.next(),
+            is_accepted: false,
+            due: VecDeque::new(),
+            requests: BTreeMap::new(),
+            disconnect_reason: None,
+            unsent,
+            sent_bytes: 0,
+        });
+        link
     }
 
-    /// Sends PINGREQ in time.
-    fn ping_if_due(&mut self, context: &SimContext) -> Checked {
-        let Some(transport) = &mut self.transport else {
-            return Ok(());
+    /// Sends DISCONNECT if it is connected, and returns the connection, whose last bytes the script must send.
+    ///
+    /// Only an MQTT 5 client can ask for its will by the `reason`, or end a stored session.
+    pub(crate) fn disconnect(
+        &mut self,
+        reason: ReasonCode,
+        ends_session: bool,
+        to: &mut Recorder<'_>,
+    ) -> Option<Connection> {
+        let (is_connected, is_v5) = (self.is_connected(), self.version == Version::V5);
+        let connection = self.connection.as_mut().filter(|_| is_connected)?;
+        let ends_session = ends_session && connection.options.expiry_s > 0 && is_v5;
+        let disconnect = Disconnect {
+            reason,
+            properties: DisconnectProperties {
+                session_expiry_interval_s: ends_session.then_some(0),
+                ..DisconnectProperties::default()
+            },
         };
-        let early = Duration::from_secs(u64::from(transport.options.keep_alive_s)) / 2;
-        let is_due = self
+        let sent = self
             .protocol
-            .next_timeout()
-            .is_some_and(|due| due <= context.now + early);
-        if is_due && self.stalled_until <= context.now && self.protocol.state() == State::Connected
-        {
-            self.protocol
-                .ping(context.now, &mut transport.unsent)
-                .map_err(|error| Violation::new("well_formed", error.to_string()))?;
+            .disconnect(&disconnect, &mut connection.unsent);
+        sent.expect("the client is connected");
+        let is_clean = reason == ReasonCode::Success || !is_v5;
+        to.history.connection(connection.link).disconnect_end = is_clean.then(|| connection.end());
+        if ends_session {
+            self.end_session(to);
         }
-        Ok(())
+        self.leave(if is_clean { Ending::Clean } else { Ending::Cut }, to)
+    }
+
+    /// Stops using its connection, and returns that.
+    pub(crate) fn leave(&mut self, ending: Ending, to: &mut Recorder<'_>) -> Option<Connection> {
+        let connection = self.connection.take()?;
+        self.protocol.connection_lost();
+        self.log(format_args!("ends {:?}: {ending:?}", connection.link), to);
+        let seq = to.history.next();
+        let record = to.history.connection(connection.link);
+        record.ended = Some((seq, to.now, ending));
+        if let Some((will, _)) = record.will {
+            to.history.set_will(will, WillState::Ended);
+        }
+        if connection.is_accepted && connection.options.expiry_s == 0 {
+            self.end_session(to);
+        }
+        Some(connection)
+    }
+
+    /// Records that the client no longer counts on its session.
+    pub(crate) fn end_session(&self, to: &mut Recorder<'_>) {
+        let seq = to.history.next();
+        if let Some(session) = self.session {
+            to.history.session(session).ended.get_or_insert(seq);
+        }
+    }
+
+    /// Continues under another client ID, which has no session.
+    pub(crate) fn rename(&mut self, id: String, to: &mut Recorder<'_>) {
+        self.end_session(to);
+        (self.id, self.session) = (id, None);
+    }
+
+    /// Forgets what is in flight in both directions, like a device that restarts between two connections.
+    pub(crate) fn forget_in_flight(&mut self) {
+        self.protocol = Protocol::new(self.settings);
+        self.outbound.clear();
+        self.unreleased.clear();
+    }
+
+    /// Forgets the QoS 2 messages that await PUBREL, because a new session may reuse their packet ids.
+    pub(crate) fn forget_unreleased(&mut self) {
+        self.protocol.forget_unreleased();
+        self.unreleased.clear();
+    }
+
+    /// Whether the keep alive calls for a packet by `time`.
+    pub(crate) fn must_ping_by(&self, time: Instant) -> bool {
+        self.protocol.next_timeout().is_some_and(|due| due <= time)
+    }
+
+    /// Sends PINGREQ if it is connected.
+    pub(crate) fn ping(&mut self, now: Instant) {
+        if self.is_connected()
+            && let Some(connection) = &mut self.connection
+        {
+            let sent = self.protocol.ping(now, &mut connection.unsent);
+            sent.expect("the client is connected");
+        }
+    }
+
+    /// Acknowledges a due delivery if it is connected.
+    pub(crate) fn acknowledge(&mut self, id: PacketId, reason: ReasonCode, to: &mut Recorder<'_>) {
+        let (true, Some(connection), Some(session)) =
+            (self.is_connected(), &mut self.connection, self.session)
+        else {
+            return;
+        };
+        let index = connection.due.iter().position(|it| it.0 == id);
+        let (_, position) = (index.and_then(|it| connection.due.remove(it))).expect("it is due");
+        to.history.session(session).deliveries[position].is_acknowledged = true;
+        let sent = self
+            .protocol
+            .acknowledge(id, reason, to.now, &mut connection.unsent);
+        sent.expect("the client is connected");
+    }
+
+    /// The oldest delivery that the script has yet to acknowledge, if the client is connected.
+    pub(crate) fn next_due(&self) -> Option<PacketId> {
+        let connection = self.connection.as_ref().filter(|_| self.is_connected())?;
+        connection.due.front().map(|it| it.0)
+    }
+
+    fn acknowledges_at_once(&self) -> bool {
+        self.settings.acknowledge == Acknowledge::AtOnce
+    }
+
+    fn log(&self, text: Arguments<'_>, to: &mut Recorder<'_>) {
+        to.trace.line(to.now, format_args!("{} {text}", self.id));
     }
 }

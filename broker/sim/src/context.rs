@@ -6,6 +6,7 @@ use core::time::Duration;
 use store_memory::Rng;
 use wire_message::Instant;
 
+use crate::client::Recorder;
 use crate::defect::Defect;
 use crate::history::History;
 use crate::links::Links;
@@ -80,6 +81,15 @@ impl SimContext {
     /// The time of the process's clock.
     pub(crate) const fn time(&self) -> Instant {
         self.process.time(self.now)
+    }
+
+    /// Where clients record what happens now.
+    pub(crate) const fn recorder(&mut self) -> Recorder<'_> {
+        Recorder {
+            now: self.now,
+            history: &mut self.history,
+            trace: &mut self.trace,
+        }
     }
 
     /// Adds a line to the trace.

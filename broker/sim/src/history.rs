@@ -1,21 +1,22 @@
-//! The history that the oracle checks, as observed by the clients.
+//! The history that the properties check, as observed by the clients of a node or of a cluster.
 //!
 //! Events have sequence numbers, so "published after SUBACK arrived" is a comparison of two
 //! numbers.
 
-use std::collections::{BTreeMap, VecDeque};
+mod message;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use wire_message::{FilterRef, Instant, Qos, TopicRef};
 
+pub(crate) use self::message::{
+    MARKER, PublishId, Published, Transmission, WillState, marked_in, publish_id_in,
+};
 use crate::links::LinkId;
 
 /// The sequence number of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Seq(pub(crate) u64);
-
-/// The number of a message, which its payload carries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct PublishId(pub(crate) usize);
 
 /// Identifies a session; each CONNACK without Session Present starts a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,47 +27,10 @@ pub(crate) struct SessionId(pub(crate) usize);
 pub(crate) struct ClientNumber(pub(crate) usize);
 
 impl ClientNumber {
-    /// Its client id.
+    /// Its client id in a standalone run.
     pub(crate) fn id(self) -> String {
         format!("client-{}", self.0)
     }
-}
-
-/// One transmission of a PUBLISH.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Transmission {
-    /// When the client encoded it, which is before it left.
-    pub(crate) sent: Seq,
-    /// The time of that.
-    pub(crate) at: Instant,
-}
-
-/// A message.
-#[derive(Clone, Debug)]
-pub(crate) struct Published {
-    pub(crate) publisher: ClientNumber,
-    /// The publisher's session; `None` for a will.
-    pub(crate) session: Option<SessionId>,
-    pub(crate) topic: String,
-    pub(crate) qos: Qos,
-    /// Whether it is to be retained.
-    pub(crate) retain: bool,
-    /// Payload size. An empty payload has no message number and clears the retained message.
-    pub(crate) payload_bytes: u32,
-    /// Whether it has user properties to forward.
-    pub(crate) has_properties: bool,
-    /// Message expiry interval.
-    pub(crate) expiry_s: Option<u32>,
-    /// Seconds after which it is published.
-    pub(crate) delay_s: Option<u32>,
-    /// When it was sent; more than once after reconnecting.
-    pub(crate) transmissions: Vec<Transmission>,
-    /// When an engine last consumed it.
-    pub(crate) accepted: Option<Instant>,
-    /// When its acknowledgement without an error arrived: PUBACK, or PUBREC.
-    pub(crate) acknowledged: Option<Seq>,
-    /// Whether it may be lost unless acknowledged, because of a restart or a lagging disk.
-    pub(crate) may_be_lost: bool,
 }
 
 /// A subscription of a session.
@@ -93,6 +57,8 @@ pub(crate) struct Subscription {
     pub(crate) replaced: Option<Seq>,
     /// When UNSUBACK arrived: it is out of force from here.
     pub(crate) unsubscribed: Option<Seq>,
+    /// The matching messages that were sent after SUBACK, and before any UNSUBACK.
+    pub(crate) expected: BTreeSet<PublishId>,
 }
 
 impl Subscription {
@@ -134,6 +100,8 @@ impl Subscription {
 #[derive(Clone, Debug)]
 pub(crate) struct Delivery {
     pub(crate) arrived: Seq,
+    /// The time of that.
+    pub(crate) at: Instant,
     pub(crate) link: LinkId,
     /// Which message, if it has a payload.
     pub(crate) message: Option<PublishId>,
@@ -153,6 +121,11 @@ pub(crate) struct Delivery {
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
     pub(crate) client: ClientNumber,
+    pub(crate) client_id: String,
+    /// Whether it outlives its latest connection.
+    pub(crate) is_stored: bool,
+    /// Whether it reads a stream or a queue, which have properties of their own.
+    pub(crate) reads_stream: bool,
     /// When CONNECT was sent, the earliest possible start.
     pub(crate) begun: Seq,
     /// When the client ended it or learned of its end.
@@ -164,6 +137,22 @@ pub(crate) struct Session {
     /// All subscriptions, also past ones.
     pub(crate) subscriptions: Vec<Subscription>,
     pub(crate) deliveries: Vec<Delivery>,
+    /// When each message first arrived.
+    pub(crate) arrived: BTreeMap<PublishId, Seq>,
+}
+
+impl Session {
+    /// Whether it has asked for a shared subscription.
+    pub(crate) fn is_member(&self) -> bool {
+        self.subscriptions.iter().any(|it| it.group.is_some())
+    }
+
+    /// Records that its subscriptions may have ended.
+    pub(crate) fn doubt_subscriptions(&mut self, now: Seq) {
+        for subscription in &mut self.subscriptions {
+            subscription.unsubscribe_sent.get_or_insert(now);
+        }
+    }
 }
 
 /// How a connection ended, as its client sees it.
@@ -214,7 +203,7 @@ pub(crate) struct Restart {
     pub(crate) is_crash: bool,
 }
 
-/// All recorded events.
+/// All recorded events. Only a standalone run has restarts, drops and a buffer.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     last_seq: u64,
@@ -234,58 +223,6 @@ pub(crate) struct History {
     pub(crate) last_refusable: BTreeMap<usize, Seq>,
     /// The entries of the rules' buffer, if there is no store.
     pub(crate) buffered: Vec<Box<[u8]>>,
-    /// When faults had ended and all clients had reconnected.
-    pub(crate) quiesced: Option<Seq>,
-}
-
-impl Published {
-    /// Whether it is a will, sent by the broker.
-    pub(crate) const fn is_will(&self) -> bool {
-        self.session.is_none()
-    }
-
-    /// When it was first sent; `None`: it is a will.
-    pub(crate) fn first_sent(&self) -> Option<Seq> {
-        self.transmissions
-            .first()
-            .map(|transmission| transmission.sent)
-    }
-
-    /// Maximum number of copies: the broker treats each QoS 1 retransmission as a new message.
-    pub(crate) fn copies(&self) -> usize {
-        match self.qos {
-            Qos::AtLeastOnce => self.transmissions.len().max(1),
-            Qos::AtMostOnce | Qos::ExactlyOnce => 1,
-        }
-    }
-
-    /// Whether the broker must have it: it was acknowledged, or consumed at QoS 0.
-    pub(crate) const fn is_certain(&self) -> bool {
-        match self.qos {
-            Qos::AtMostOnce => self.accepted.is_some() && !self.may_be_lost,
-            Qos::AtLeastOnce | Qos::ExactlyOnce => self.acknowledged.is_some(),
-        }
-    }
-
-    /// The payload of message `id`: its number followed by a fixed pattern.
-    pub(crate) fn payload(&self, id: PublishId) -> Vec<u8> {
-        let number = u32::try_from(id.0)
-            .expect("the message count fits in 32 bits")
-            .to_le_bytes();
-        let size = self.payload_bytes as usize;
-        number
-            .iter()
-            .copied()
-            .chain((0_u8..=255).cycle())
-            .take(size)
-            .collect()
-    }
-}
-
-/// The number that a payload carries, if it is not empty.
-pub(crate) fn publish_id_in(payload: &[u8]) -> Option<PublishId> {
-    let number = payload.first_chunk::<4>()?;
-    Some(PublishId(u32::from_le_bytes(*number) as usize))
 }
 
 impl History {
@@ -301,22 +238,42 @@ impl History {
         PublishId(self.published.len() - 1)
     }
 
+    /// Adds a message to what the matching subscriptions expect that are in force now, or may still be.
+    pub(crate) fn expect(&mut self, id: PublishId) {
+        let topic = &self.published[id.0].topic;
+        let sessions = self.sessions.iter_mut().filter(|it| it.ended.is_none());
+        for it in sessions.flat_map(|it| &mut it.subscriptions) {
+            if it.granted.is_some() && it.unsubscribed.is_none() && it.matches(topic) {
+                it.expected.insert(id);
+            }
+        }
+    }
+
     /// Adds a session.
-    pub(crate) fn begin_session(&mut self, client: ClientNumber, begun: Seq) -> SessionId {
+    pub(crate) fn begin_session(
+        &mut self,
+        client: ClientNumber,
+        client_id: &str,
+        begun: Seq,
+    ) -> SessionId {
         self.sessions.push(Session {
             client,
+            client_id: client_id.to_owned(),
+            is_stored: false,
+            reads_stream: false,
             begun,
             ended: None,
             alive_until: begun,
             is_abandoned: false,
             subscriptions: Vec::new(),
             deliveries: Vec::new(),
+            arrived: BTreeMap::new(),
         });
         SessionId(self.sessions.len() - 1)
     }
 
     /// Adds a connection; to be called once for each transport, in order.
-    pub(crate) fn begin_connection(&mut self, client: Option<ClientNumber>) {
+    pub(crate) fn begin_connection(&mut self, client: Option<ClientNumber>) -> LinkId {
         let process = self.process();
         self.connections.push(Connection {
             process,
@@ -330,6 +287,7 @@ impl History {
             awaiting: VecDeque::new(),
             will: None,
         });
+        LinkId(self.connections.len() - 1)
     }
 
     /// The number of the current process.
@@ -397,6 +355,20 @@ impl History {
     /// The process that a transport went to.
     pub(crate) fn process_of(&self, link: LinkId) -> u32 {
         self.connections[link.0].process
+    }
+
+    /// Every message with its number.
+    pub(crate) fn messages(&self) -> impl Iterator<Item = (PublishId, &Published)> {
+        (0..).map(PublishId).zip(&self.published)
+    }
+
+    /// The number of the next message.
+    pub(crate) const fn next_message(&self) -> PublishId {
+        PublishId(self.published.len())
+    }
+
+    pub(crate) fn set_will(&mut self, id: PublishId, state: WillState) {
+        self.published[id.0].will = Some(state);
     }
 
     pub(crate) fn session(&mut self, id: SessionId) -> &mut Session {

@@ -28,6 +28,7 @@ mod replicated;
 mod rings;
 mod rules;
 mod run;
+mod script;
 mod stats;
 mod storage;
 mod trace;

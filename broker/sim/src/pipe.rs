@@ -16,7 +16,6 @@ pub(crate) struct Pipe {
     last_arrival: Instant,
     ends_at: Option<Instant>,
     reader_gone: bool,
-    written: u64,
 }
 
 impl Pipe {
@@ -30,7 +29,6 @@ impl Pipe {
             last_arrival: Instant::ZERO,
             ends_at: None,
             reader_gone: false,
-            written: 0,
         }
     }
 
@@ -47,7 +45,6 @@ impl Pipe {
         if size > 1 && rng.chance(250) {
             size = 1 + rng.below(size);
         }
-        self.written += size as u64;
         if self.reader_gone || size == 0 {
             return size;
         }
@@ -98,11 +95,6 @@ impl Pipe {
     /// Whether the reader has read everything and the stream has ended.
     pub(crate) fn is_at_end(&self, now: Instant) -> bool {
         self.pieces.is_empty() && self.ends_at.is_some_and(|end| end <= now)
-    }
-
-    /// The total bytes written, including discarded ones.
-    pub(crate) const fn written(&self) -> u64 {
-        self.written
     }
 }
 

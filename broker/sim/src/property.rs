@@ -1,4 +1,7 @@
-//! The properties of every run, one per file.
+//! The properties of a history, one per file.
+//!
+//! Standalone and cluster runs share [`check_deliveries`], [`check_received`] and [`check_retained`]. The others need the pipes, rings and
+//! counters of a standalone run; `replicated/oracle` has those that need the logs and maps of a cluster.
 //!
 //! Only the settings, the injected faults and what clients saw can excuse anything. Where they excuse a loss, the broker must also
 //! have counted it.
@@ -8,6 +11,7 @@
 
 mod acknowledged;
 mod balance;
+mod delayed;
 mod delivered;
 mod duplicates;
 mod ended_sessions;
@@ -19,40 +23,69 @@ mod shared;
 mod unsolicited;
 mod wills;
 
+use core::time::Duration;
+
 use shard_engine::Counters;
 
+pub(crate) use self::acknowledged::{check_received, missing};
 pub(crate) use self::balance::check_reasons;
 pub(crate) use self::entries::check as check_entries;
 pub(crate) use self::retained::check as check_retained;
 pub(crate) use self::rule_outputs::check as check_rule_outputs;
 pub(crate) use self::shared::check as check_groups;
+pub(crate) use self::wills::{check as check_wills, check_open as check_open_wills};
 use crate::context::SimContext;
 use crate::history::History;
 use crate::storage::Storage;
-use crate::violation::Violation;
+use crate::violation::{Checked, Violation};
+
+/// What the settings and the injected faults of a run excuse.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Excuses {
+    /// Sessions have leaders that fail over, and clients move between nodes.
+    pub(crate) is_cluster: bool,
+    pub(crate) has_small_queues: bool,
+    /// Whether the disk has ever been full.
+    pub(crate) was_disk_full: bool,
+    /// The largest difference between two readings of wall clocks at one instant.
+    pub(crate) clock_error: Duration,
+}
+
+/// Checks that no delivery so far is wrong. That holds at any moment of a run.
+pub(crate) fn check_deliveries(history: &History, excuses: Excuses) -> Checked {
+    duplicates::check(history, excuses)?;
+    ordered::check(history, excuses)?;
+    unsolicited::check(history)?;
+    delayed::check(history, excuses.clock_error)?;
+    wills::check(history)?;
+    ended_sessions::check(history)
+}
 
 /// Deliveries dropped at the per-session or global queue limit.
 pub(crate) const fn dropped_full(counters: &Counters) -> u64 {
     counters.delivery_dropped_queue_full + counters.delivery_dropped_waiting_full
 }
 
-/// Checks the history of a quiescent run.
+/// Checks the history of a quiescent standalone run.
 ///
 /// Returns the number of required deliveries.
-pub(crate) fn check(
-    history: &History,
-    context: &SimContext,
-    counters: &Counters,
-) -> Result<u64, Violation> {
-    delivered::check(history, &context.plan, counters)?;
-    let (required, missed) = acknowledged::check(history, &context.plan)?;
-    duplicates::check(history)?;
+pub(crate) fn check(context: &mut SimContext, counters: &Counters) -> Result<u64, Violation> {
+    wills::judge(context);
+    let (history, plan) = (&context.history, &context.plan);
     let full = context.storage.as_ref().map_or(0, Storage::full);
-    ordered::check(history, &context.plan, context.stats.disk_full + full > 0)?;
-    unsolicited::check(history)?;
-    wills::check(history, context, counters)?;
+    let excuses = Excuses {
+        has_small_queues: plan.has_small_queues(),
+        was_disk_full: context.stats.disk_full + full > 0,
+        // The store keeps whole milliseconds.
+        clock_error: Duration::from_millis(1),
+        ..Excuses::default()
+    };
+    delivered::check(history, plan, counters)?;
+    let (required, missed) = acknowledged::check(history, excuses)?;
+    check_deliveries(history, excuses)?;
+    wills::check_observer(context, counters)?;
+    wills::check_open(history)?;
     entries::check(history, context)?;
-    ended_sessions::check(history)?;
-    balance::check(&context.plan, missed, &counters.discards)?;
+    balance::check(plan, missed, &counters.discards)?;
     Ok(required)
 }

@@ -47,8 +47,6 @@
 mod action;
 mod backlog;
 mod balance;
-mod client;
-mod commands;
 mod consensus;
 mod context;
 mod damage;
@@ -56,6 +54,7 @@ mod defect;
 mod devices;
 mod effect;
 mod faults;
+mod fleet;
 mod importer;
 mod inbound;
 mod last_copies;
@@ -65,9 +64,11 @@ mod machine;
 mod moves;
 mod network;
 mod node;
+mod node_client;
 mod oracle;
 mod permanent;
 mod roaming;
+mod senders;
 mod streams;
 mod world;
 

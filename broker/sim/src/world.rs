@@ -12,12 +12,12 @@ use store_model::limits::CHUNK_ENTRIES_MAX;
 use wire_message::ClientId;
 use wire_mqtt::ReasonCode;
 
-use crate::client::{Behavior, Client, Kind};
 use crate::context::SimContext;
 use crate::driver::Driver;
 use crate::faulty_client::FaultyClient;
 use crate::history::ClientNumber;
 use crate::plan::Plan;
+use crate::script::{Behavior, Kind, Script};
 use crate::stats::Stats;
 use crate::violation::{Checked, Violation, ensure};
 
@@ -26,7 +26,7 @@ use crate::violation::{Checked, Violation, ensure};
 pub(crate) struct World {
     pub(crate) context: SimContext,
     drivers: Vec<Driver>,
-    clients: Vec<Client>,
+    clients: Vec<Script>,
     faulty_clients: Vec<FaultyClient>,
     /// Counters of earlier processes.
     past: Counters,
@@ -44,11 +44,11 @@ impl World {
                     _ if index <= clients => Kind::Ordinary,
                     _ => Kind::Member,
                 };
-                Client::new(ClientNumber(index), kind, &mut context)
+                Script::new(ClientNumber(index), kind, &mut context)
             })
             .collect();
         for position in 0..context.plan.pods {
-            clients.push(Client::pod(
+            clients.push(Script::pod(
                 ClientNumber(clients.len()),
                 position,
                 &mut context,
@@ -105,8 +105,7 @@ impl World {
     /// Checks the properties of the history.
     fn check_properties(&mut self) -> Checked {
         let counters = self.counters()?;
-        let required_deliveries =
-            crate::property::check(&self.context.history, &self.context, &counters)?;
+        let required_deliveries = crate::property::check(&mut self.context, &counters)?;
         self.context.stats.required_deliveries = required_deliveries;
         self.context.stats.required_group_messages =
             crate::property::check_groups(&self.context, &counters)?;

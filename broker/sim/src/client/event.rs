@@ -1,56 +1,64 @@
-//! Protocol events, buffered until the client handles them.
+//! What a client tells its script.
 
-use wire_client::Event;
+use wire_client::Delivery;
 use wire_message::Qos;
-use wire_mqtt::{PacketId, PacketType, ReasonCode};
+use wire_mqtt::{PacketId, ReasonCode};
 
 use super::publish::USER_PROPERTY;
+use crate::history::{PublishId, publish_id_in};
 
-/// An event without borrowed parts.
+/// A packet from the broker, which is already in the history.
 #[derive(Clone, Debug)]
-pub(super) enum OwnedEvent {
-    /// An in-flight message of a session that the broker discarded.
-    Abandoned(PacketId),
+pub(crate) enum Event {
+    /// PUBACK or PUBREC without an error.
+    Accepted(PublishId),
     /// CONNACK.
     Connected {
-        /// Session present.
+        /// Session Present.
         is_present: bool,
     },
     /// A message.
     Delivered(Box<Arrival>),
     /// DISCONNECT.
     Disconnected(ReasonCode),
-    /// PUBACK, PUBCOMP, or PUBREC with an error.
-    Published(PacketId, ReasonCode),
-    /// PUBREC.
-    Received(PacketId),
-    /// PUBREL.
-    Released(PacketId),
-    /// CONNACK with an error.
-    Refused(ReasonCode),
-    /// A duplicate PUBREL.
-    Repeated,
-    /// SUBACK.
-    Subscribed(PacketId, Vec<ReasonCode>),
-    /// UNSUBACK.
-    Unsubscribed(PacketId),
-    /// A packet that a conforming client must never receive.
-    Unexpected(String),
+    /// The last packet of a publish: PUBACK, PUBCOMP, or PUBREC with an error.
+    Finished(PublishId, ReasonCode),
     /// PINGRESP.
     Pong,
+    /// CONNACK with an error.
+    Refused(ReasonCode),
+    /// PUBREL, which a resumed session may repeat.
+    Released(PacketId),
+    /// SUBACK.
+    Subscribed {
+        /// Whether it refuses a filter.
+        has_failed: bool,
+    },
+    /// UNSUBACK.
+    Unsubscribed {
+        /// Whether it has an error.
+        has_failed: bool,
+    },
 }
 
 /// A received message.
 #[derive(Clone, Debug)]
-pub(super) struct Arrival {
-    pub(super) topic: String,
-    pub(super) payload: Vec<u8>,
-    pub(super) qos: Qos,
+#[expect(clippy::struct_excessive_bools, reason = "the flags of a packet")]
+pub(crate) struct Arrival {
+    /// Which message, if the payload has a number.
+    pub(crate) message: Option<PublishId>,
+    /// Whether the session has had it before.
+    pub(crate) is_repeated: bool,
+    pub(crate) topic: String,
+    pub(crate) payload: Vec<u8>,
+    pub(crate) qos: Qos,
     /// The RETAIN flag.
-    pub(super) retain: bool,
+    pub(crate) retain: bool,
     /// The DUP flag.
-    pub(super) dup: bool,
-    pub(super) packet_id: Option<PacketId>,
+    pub(crate) dup: bool,
+    pub(crate) packet_id: Option<PacketId>,
+    /// Its position in a stream or a queue.
+    pub(crate) offset: Option<u64>,
     /// Seconds left.
     pub(super) expiry_s: Option<u32>,
     /// Subscription identifiers.
@@ -59,44 +67,23 @@ pub(super) struct Arrival {
     pub(super) has_property: bool,
 }
 
-impl From<Event<'_>> for OwnedEvent {
-    fn from(event: Event<'_>) -> Self {
-        match event {
-            Event::Abandoned(packet_id) => Self::Abandoned(packet_id),
-            Event::Connected(connack) => Self::Connected {
-                is_present: connack.session_present,
-            },
-            Event::Delivered(delivery) => {
-                let publish = delivery.publish;
-                Self::Delivered(Box::new(Arrival {
-                    topic: delivery.topic.as_str().to_owned(),
-                    payload: publish.payload.to_vec(),
-                    qos: publish.qos,
-                    retain: publish.retain,
-                    dup: publish.dup,
-                    packet_id: publish.packet_id,
-                    expiry_s: publish.properties.expiry_interval_s,
-                    identifiers: publish.properties.subscription_ids.iter().collect(),
-                    has_property: publish
-                        .properties
-                        .user_properties
-                        .iter()
-                        .eq([USER_PROPERTY]),
-                }))
-            }
-            Event::Disconnected(disconnect) => Self::Disconnected(disconnect.reason),
-            Event::Pong => Self::Pong,
-            Event::Published(packet_id, reason) => Self::Published(packet_id, reason),
-            Event::Received(packet_id, _) => Self::Received(packet_id),
-            Event::Refused(connack) => Self::Refused(connack.reason),
-            Event::Released(packet_id) => Self::Released(packet_id),
-            // After PUBCOMP was lost with a connection.
-            Event::Stray(PacketType::Pubrel, ..) => Self::Repeated,
-            Event::Auth(_) | Event::Stray(..) => Self::Unexpected(format!("{event:?}")),
-            Event::Subscribed(suback) => {
-                Self::Subscribed(suback.packet_id, suback.codes.iter().collect())
-            }
-            Event::Unsubscribed(unsuback) => Self::Unsubscribed(unsuback.packet_id),
+impl From<Delivery<'_>> for Arrival {
+    fn from(Delivery { topic, publish }: Delivery<'_>) -> Self {
+        let user_properties = publish.properties.user_properties;
+        let offsets = user_properties.iter().filter(|(name, _)| *name == "offset");
+        Self {
+            message: publish_id_in(publish.payload),
+            is_repeated: false,
+            topic: topic.as_str().to_owned(),
+            payload: publish.payload.to_vec(),
+            qos: publish.qos,
+            retain: publish.retain,
+            dup: publish.dup,
+            packet_id: publish.packet_id,
+            offset: offsets.last().and_then(|(_, it)| it.parse().ok()),
+            expiry_s: publish.properties.expiry_interval_s,
+            identifiers: publish.properties.subscription_ids.iter().collect(),
+            has_property: user_properties.iter().eq([USER_PROPERTY]),
         }
     }
 }

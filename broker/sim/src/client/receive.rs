@@ -1,151 +1,224 @@
-//! Handling of packets from the broker.
+//! Records the packets from the broker, and checks each by itself.
 
+use wire_client::Event as Decoded;
 use wire_message::Qos;
-use wire_mqtt::{ReasonCode, Version};
+use wire_mqtt::{PacketId, PacketType, ReasonCode, Version};
 
-use super::connect::request_violation;
-use super::event::{Arrival, OwnedEvent};
-use super::{Behavior, Client};
-use crate::context::SimContext;
-use crate::history::{Delivery, PublishId, publish_id_in};
+use super::{Arrival, Client, Connection, Event, Recorder};
+use crate::history::{Delivery, History, PublishId};
 use crate::violation::{Checked, Violation, ensure};
 
-impl Client {
-    /// Handles one event.
-    pub(super) fn handle(&mut self, event: OwnedEvent, context: &mut SimContext) -> Checked {
-        context.log(format_args!("{} on {:?}: {event:?}", self.id, self.link()));
+/// A packet that does not borrow from the input.
+#[derive(Debug)]
+enum Packet {
+    /// Not a packet: the broker has discarded the session of this in-flight message.
+    Abandoned(PacketId),
+    /// SUBACK or UNSUBACK.
+    Answer(PacketId, Vec<ReasonCode>),
+    /// PUBACK, PUBCOMP, or PUBREC with an error.
+    Published(PacketId, ReasonCode),
+    /// PUBREC.
+    Received(PacketId),
+    /// A PUBREL whose PUBCOMP was lost with a connection.
+    Repeated(PacketId),
+    /// One that a conforming client must never receive.
+    Unexpected(String),
+    Other(Event),
+}
+
+impl From<Decoded<'_>> for Packet {
+    fn from(event: Decoded<'_>) -> Self {
         match event {
-            OwnedEvent::Abandoned(packet_id) => self.handle_abandoned(packet_id),
-            OwnedEvent::Connected { is_present } => self.handle_connack(is_present, context),
-            OwnedEvent::Delivered(arrival) => self.handle_arrival(*arrival, context),
-            OwnedEvent::Disconnected(reason) => {
-                if let Some(transport) = &mut self.transport {
-                    transport.disconnect_reason = Some(reason);
+            Decoded::Abandoned(id) => Self::Abandoned(id),
+            Decoded::Connected(it) => Self::Other(Event::Connected {
+                is_present: it.session_present,
+            }),
+            Decoded::Delivered(it) => Self::Other(Event::Delivered(Box::new(it.into()))),
+            Decoded::Disconnected(it) => Self::Other(Event::Disconnected(it.reason)),
+            Decoded::Pong => Self::Other(Event::Pong),
+            Decoded::Published(id, reason) => Self::Published(id, reason),
+            Decoded::Received(id, _) => Self::Received(id),
+            Decoded::Refused(it) => Self::Other(Event::Refused(it.reason)),
+            Decoded::Released(id) => Self::Other(Event::Released(id)),
+            Decoded::Stray(PacketType::Pubrel, id, ReasonCode::Success) => Self::Repeated(id),
+            Decoded::Auth(_) | Decoded::Stray(..) => Self::Unexpected(format!("{event:?}")),
+            Decoded::Subscribed(it) => Self::Answer(it.packet_id, it.codes.iter().collect()),
+            Decoded::Unsubscribed(it) => Self::Answer(it.packet_id, it.codes.iter().collect()),
+        }
+    }
+}
+
+impl Client {
+    /// Handles bytes from its connection.
+    pub(crate) fn receive(
+        &mut self,
+        bytes: &[u8],
+        to: &mut Recorder<'_>,
+    ) -> Result<Vec<Event>, Violation> {
+        let (mut packets, mut events) = (Vec::new(), Vec::new());
+        let Some(connection) = &mut self.connection else {
+            return Ok(events);
+        };
+        self.protocol
+            .handle_input(bytes, to.now, &mut connection.unsent, |it| {
+                packets.push(Packet::from(it));
+            })
+            .map_err(|error| Violation::new("well_formed", format!("{}: {error}", self.id)))?;
+        for packet in packets {
+            self.record(packet, &mut events, to)?;
+        }
+        for event in &events {
+            match event {
+                Event::Delivered(it) => {
+                    let (message, topic, qos, id) = (it.message, &it.topic, it.qos, it.packet_id);
+                    let (dup, retain) = (it.dup, it.retain);
+                    self.log(
+                        format_args!(
+                            "gets {message:?} {topic} {qos:?} {id:?} dup {dup} retain {retain}"
+                        ),
+                        to,
+                    );
                 }
-                Ok(())
+                other => self.log(format_args!("gets {other:?}"), to),
             }
-            OwnedEvent::Published(packet_id, reason) => {
-                self.handle_published(packet_id, reason, context)
+        }
+        Ok(events)
+    }
+
+    pub(super) fn current(&mut self) -> &mut Connection {
+        let connection = self.connection.as_mut();
+        connection.expect("a packet implies a connection")
+    }
+
+    fn record(
+        &mut self,
+        packet: Packet,
+        events: &mut Vec<Event>,
+        to: &mut Recorder<'_>,
+    ) -> Checked {
+        match packet {
+            Packet::Abandoned(id) => _ = self.outbound.remove(&id),
+            Packet::Answer(id, codes) => events.push(self.answered(id, &codes, to)?),
+            Packet::Published(id, reason) => {
+                let message = self.outbound.remove(&id).expect("it is in flight");
+                if !reason.is_error() {
+                    events.extend(accept(message, to.history));
+                }
+                events.push(Event::Finished(message, reason));
             }
-            OwnedEvent::Received(packet_id) => self.handle_received(packet_id, context),
-            OwnedEvent::Refused(reason) => self.handle_refusal(reason, context),
-            OwnedEvent::Released(packet_id) => {
-                self.session_state.unreleased.remove(&packet_id);
-                self.session_state.retained.remove(&packet_id);
-                Ok(())
+            Packet::Received(id) => events.extend(accept(self.outbound[&id], to.history)),
+            Packet::Repeated(id) => {
+                let is_resumed = to.history.connection(self.current().link).is_resumed;
+                ensure(is_resumed, "well_formed", || {
+                    format!("{} got a stray PUBREL in a new session", self.id)
+                })?;
+                events.push(Event::Released(id));
             }
-            OwnedEvent::Subscribed(packet_id, codes) => {
-                self.handle_suback(packet_id, &codes, context)
+            Packet::Unexpected(text) => {
+                let text = format!("{} got {text}", self.id);
+                return Err(Violation::new("well_formed", text));
             }
-            OwnedEvent::Unsubscribed(packet_id) => self.handle_unsuback(packet_id, context),
-            OwnedEvent::Pong => Ok(()),
-            OwnedEvent::Repeated => {
-                let link = self.link().expect("a packet implies a connection");
-                ensure(
-                    context.history.connection(link).is_resumed,
-                    "well_formed",
-                    || format!("{} got a stray PUBREL in a new session", self.id),
-                )
+            Packet::Other(mut event) => {
+                if let Event::Connected { is_present } = event {
+                    self.connected(is_present, to);
+                } else if let Event::Delivered(arrival) = &mut event {
+                    self.delivered(arrival, to)?;
+                } else if let Event::Disconnected(reason) = event {
+                    self.current().disconnect_reason = Some(reason);
+                } else if let Event::Released(id) = event {
+                    self.unreleased.remove(&id);
+                }
+                events.push(event);
             }
-            OwnedEvent::Unexpected(text) => Err(Violation::new(
-                "well_formed",
-                format!("{} got {text}", self.id),
-            )),
+        }
+        Ok(())
+    }
+
+    fn connected(&mut self, is_present: bool, to: &mut Recorder<'_>) {
+        let now = to.history.next();
+        if !is_present {
+            self.end_session(to);
+            self.session = None;
+            self.unreleased.clear();
+        }
+        let connection = self.connection.as_mut();
+        let connection = connection.expect("a packet implies a connection");
+        connection.is_accepted = true;
+        let id = *self.session.get_or_insert_with(|| {
+            to.history
+                .begin_session(self.number, &self.id, connection.begun)
+        });
+        let session = to.history.session(id);
+        session.is_stored = connection.options.expiry_s > 0;
+        session.reads_stream = self.reads_stream;
+        // The DISCONNECT that was to end it has been lost.
+        if let Some(ended) = session.ended.take() {
+            session.doubt_subscriptions(ended);
+        }
+        let record = to.history.connection(connection.link);
+        record.session = Some(id);
+        record.connected = Some((now, to.now));
+        record.is_resumed = is_present;
+        record.ends_session = connection.options.expiry_s == 0;
+        for message in self.outbound.values() {
+            connection.record_transmission(*message, to);
         }
     }
 
-    fn handle_arrival(&mut self, arrival: Arrival, context: &mut SimContext) -> Checked {
-        let transport = self
-            .transport
-            .as_mut()
-            .expect("a packet implies a connection");
-        let link = transport.link;
-        let session = self.session_state.session.ok_or_else(|| {
-            Violation::new(
-                "well_formed",
-                format!("{} got PUBLISH before CONNACK", self.id),
-            )
-        })?;
-        let position = context.history.session(session).deliveries.len();
-        transport
-            .due
-            .extend(arrival.packet_id.map(|it| (it, position)));
+    fn delivered(&mut self, arrival: &mut Arrival, to: &mut Recorder<'_>) -> Checked {
+        self.check_intact(arrival, to.history)?;
+        let (arrived, is_acknowledged) = (to.history.next(), self.acknowledges_at_once());
+        let session = to.history.session(self.session.expect("CONNACK is first"));
         if arrival.qos == Qos::ExactlyOnce {
-            self.session_state.unreleased.extend(arrival.packet_id);
-            if arrival.retain {
-                self.session_state.retained.extend(arrival.packet_id);
-            }
+            self.unreleased.extend(arrival.packet_id);
         }
-        let id = publish_id_in(&arrival.payload);
-        if let Some(id) = id {
-            self.check(&arrival, id, context)?;
+        let connection = self.current();
+        if let Some(id) = arrival.packet_id.filter(|_| !is_acknowledged) {
+            connection.due.push_back((id, session.deliveries.len()));
         }
-        context.stats.delivered += 1;
-        context.stats.redelivered += u64::from(arrival.dup);
-        context.stats.retained += u64::from(arrival.retain);
-        context.stats.wills += u64::from(arrival.topic.starts_with("will/"));
-        let delivery = Delivery {
-            arrived: context.history.next(),
-            link,
-            message: id,
-            topic: arrival.topic,
+        if let Some(id) = arrival.message {
+            arrival.is_repeated = *session.arrived.entry(id).or_insert(arrived) != arrived;
+        }
+        session.deliveries.push(Delivery {
+            arrived,
+            at: to.now,
+            link: connection.link,
+            message: arrival.message,
+            topic: arrival.topic.clone(),
             qos: arrival.qos,
             retain: arrival.retain,
             dup: arrival.dup,
-            identifiers: arrival.identifiers,
-            is_acknowledged: false,
-        };
-        context.history.session(session).deliveries.push(delivery);
+            identifiers: arrival.identifiers.clone(),
+            is_acknowledged,
+        });
         Ok(())
     }
 
     /// Checks that topic, payload and properties are preserved, [v5 3.3.2-17], [v5 3.3.2-6].
-    fn check(&self, arrival: &Arrival, id: PublishId, context: &SimContext) -> Checked {
-        let message = context.history.published.get(id.0);
-        let Some(message) = message else {
-            return Err(Violation::new(
-                "well_formed",
-                format!("{} got {arrival:?}", self.id),
-            ));
-        };
+    ///
+    /// A stream also tells its reader of gaps, and has dead letters under a topic of their own.
+    fn check_intact(&self, arrival: &Arrival, history: &History) -> Checked {
         let is_v5 = self.version == Version::V5;
-        let is_intact = message.payload(id) == arrival.payload
-            && message.topic == arrival.topic
-            && arrival.has_property == (message.has_properties && is_v5)
-            && arrival.expiry_s.is_some() == (message.expiry_s.is_some() && is_v5)
-            && arrival.expiry_s <= message.expiry_s;
+        let message = arrival.message.and_then(|id| history.published.get(id.0));
+        let is_intact = match arrival.message.zip(message) {
+            None => arrival.payload.is_empty() || self.reads_stream,
+            Some((id, message)) => {
+                message.payload(id) == arrival.payload
+                    && (message.topic == arrival.topic || self.reads_stream)
+                    && arrival.has_property == (message.has_properties && is_v5)
+                    && arrival.expiry_s.is_some() == (message.expiry_s.is_some() && is_v5)
+                    && arrival.expiry_s <= message.expiry_s
+            }
+        };
         ensure(is_intact, "well_formed", || {
             format!("{} got {arrival:?}, which was {message:?}", self.id)
         })
     }
+}
 
-    /// Sends acknowledgements that are due, sometimes late, always in order.
-    pub(super) fn acknowledge(&mut self, behavior: Behavior, context: &mut SimContext) -> Checked {
-        let is_hung =
-            behavior == Behavior::Random && self.pod.is_some_and(|it| it.is_hung(context));
-        if !self.is_connected() || self.stalled_until > context.now || is_hung {
-            return Ok(());
-        }
-        let Some(transport) = &mut self.transport else {
-            return Ok(());
-        };
-        while let Some((packet_id, position)) = transport.due.front().copied() {
-            if behavior == Behavior::Random && context.rng.chance(300) {
-                break;
-            }
-            transport.due.pop_front();
-            if let Some(session) = self.session_state.session {
-                context.history.session(session).deliveries[position].is_acknowledged = true;
-            }
-            self.protocol
-                .acknowledge(
-                    packet_id,
-                    ReasonCode::Success,
-                    context.now,
-                    &mut transport.unsent,
-                )
-                .map_err(request_violation)?;
-        }
-        Ok(())
-    }
+/// Records the acknowledgement that transfers a message to the broker, unless an earlier one has.
+fn accept(id: PublishId, history: &mut History) -> Option<Event> {
+    let now = history.next();
+    let first = *history.published[id.0].acknowledged.get_or_insert(now);
+    (first == now).then_some(Event::Accepted(id))
 }

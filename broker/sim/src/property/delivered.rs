@@ -4,12 +4,10 @@
 //! Source: \[v5 3.8.4-1\], \[v5 4.3.1-1\] and invariant 3 of ARCHITECTURE.md: no publish
 //! sent after SUBACK is routed without the subscription.
 
-use std::collections::BTreeSet;
-
 use shard_engine::Counters;
 
-use super::acknowledged::required_qos;
-use crate::history::{History, PublishId, SessionId};
+use super::acknowledged::{expected, required_qos};
+use crate::history::{History, SessionId};
 use crate::plan::Plan;
 use crate::violation::{Checked, ensure};
 
@@ -23,16 +21,11 @@ pub(super) fn check(history: &History, plan: &Plan, counters: &Counters) -> Chec
         let Some((connected, _)) = connected.and_then(|connection| connection.connected) else {
             continue;
         };
-        let arrived: BTreeSet<PublishId> = session
-            .deliveries
-            .iter()
-            .filter_map(|delivery| delivery.message)
-            .collect();
-        for (number, message) in history.published.iter().enumerate() {
-            let id = PublishId(number);
+        for id in expected(session) {
+            let message = history.message(id);
             let is_later = message.first_sent().is_some_and(|sent| sent > connected);
-            if let Some(qos) = required_qos(session, message).filter(|_| is_later)
-                && !arrived.contains(&id)
+            if let Some(qos) = required_qos(history, session, id).filter(|_| is_later)
+                && !session.arrived.contains_key(&id)
             {
                 ensure(plan.may_drop(qos), "delivered", || {
                     format!("{:?} misses {id:?}: {message:?}", session.client)

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use wire_message::Qos;
 
+use super::Excuses;
 use crate::history::{ClientNumber, Delivery, History, PublishId};
 use crate::links::LinkId;
 use crate::violation::{Checked, ensure};
@@ -17,21 +18,26 @@ use crate::violation::{Checked, ensure};
 type Receiver = (ClientNumber, Option<usize>, Option<u32>);
 
 /// Checks the property for each client.
-pub(super) fn check(history: &History) -> Checked {
+pub(super) fn check(history: &History, excuses: Excuses) -> Checked {
     let mut per_receiver = BTreeMap::<(Receiver, PublishId), usize>::new();
     let mut per_connection = BTreeMap::<(LinkId, PublishId), usize>::new();
-    let has_restarted = !history.restarts.is_empty();
+    let has_restarted = excuses.is_cluster || !history.restarts.is_empty();
     // A restart loses track of which member had an unacknowledged message.
     let mut repeats = BTreeMap::<(ClientNumber, PublishId), usize>::new();
-    for (number, session) in history.sessions.iter().enumerate() {
+    let sessions = history.sessions.iter().enumerate();
+    for (number, session) in sessions.filter(|(_, it)| !it.reads_stream) {
         // A group's only member gets its unacknowledged messages again as new ones.
-        let is_shared = session.subscriptions.iter().any(|one| one.group.is_some());
+        let is_shared = session.is_member();
         for delivery in session
             .deliveries
             .iter()
             .filter(|delivery| !delivery.retain)
         {
             let Some(id) = delivery.message else { continue };
+            // A node that stores a message again, for a new leader, cannot know what the former one has delivered.
+            if excuses.is_cluster && session.is_stored && delivery.qos != Qos::ExactlyOnce {
+                continue;
+            }
             let sent = history.message(id).first_sent();
             let restart_count = sent.map_or(0, |sent| history.restarts_since(Some(sent)));
             if is_shared {
@@ -53,7 +59,8 @@ pub(super) fn check(history: &History) -> Checked {
         let repeats = repeats.get(&(client, id)).copied().unwrap_or(0);
         let copies = history.copies(id) + repeats;
         ensure(count <= copies, "duplicates", || {
-            format!("{client:?} got {id:?} {count} times, which was sent {copies} times")
+            let qos = history.message(id).qos;
+            format!("{client:?} got {id} with {qos:?} {count} times, which was sent {copies} times")
         })?;
     }
     for ((link, id), count) in per_connection {

@@ -10,7 +10,7 @@ use crate::violation::{Checked, ensure};
 pub(super) fn check(history: &History) -> Checked {
     for session in &history.sessions {
         // Messages of an ended member session may be redispatched.
-        if session.subscriptions.iter().any(|one| one.group.is_some()) {
+        if session.is_member() {
             continue;
         }
         let mut starts = history.restarts.iter().rev();

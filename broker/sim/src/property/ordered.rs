@@ -1,6 +1,8 @@
 //! Messages of one publisher on one topic and QoS arrive in the order in which they were sent.
 //!
 //! Only first deliveries are ordered. Shared subscriptions and retained messages are excluded.
+//! In a cluster, that holds within one connection of the publisher. There, what is acknowledged also reaches a stored subscription in its
+//! publisher's order across topics and connections, but QoS 2 may overtake QoS 1.
 //!
 //! Source: \[v5 4.6.0-5\], \[v5 4.6.0-6\], \[v311 4.6.0-5\], \[v311 4.6.0-6\].
 
@@ -8,16 +10,20 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wire_message::Qos;
 
-use crate::history::{ClientNumber, Delivery, History, PublishId, Published};
-use crate::plan::Plan;
+use super::Excuses;
+use crate::history::{ClientNumber, Delivery, History, PublishId, Published, Session};
+use crate::links::LinkId;
 use crate::violation::{Checked, ensure};
 
-type Stream<'a> = (ClientNumber, &'a str, Qos, Qos);
+type Stream<'a> = (ClientNumber, Option<LinkId>, &'a str, Qos, Qos);
 
-/// Checks the property for every session. `was_full` is whether the disk has ever been full.
-pub(super) fn check(history: &History, plan: &Plan, was_full: bool) -> Checked {
-    for session in &history.sessions {
-        let is_shared = session.subscriptions.iter().any(|one| one.group.is_some());
+/// Checks the property for every session.
+pub(super) fn check(history: &History, excuses: Excuses) -> Checked {
+    let sessions = history.sessions.iter();
+    for session in sessions.filter(|it| !it.is_member() && !it.reads_stream) {
+        if excuses.is_cluster && session.is_stored {
+            check_across_topics(history, session)?;
+        }
         let mut last = BTreeMap::<Stream<'_>, (PublishId, &Delivery)>::new();
         let mut seen = BTreeSet::new();
         let drops = history.drops.get(&session.client).copied().unwrap_or(0);
@@ -25,7 +31,7 @@ pub(super) fn check(history: &History, plan: &Plan, was_full: bool) -> Checked {
         for delivery in session
             .deliveries
             .iter()
-            .filter(|delivery| !delivery.retain && !is_shared)
+            .filter(|delivery| !delivery.retain)
         {
             let Some(id) = delivery.message else { continue };
             let message = history.message(id);
@@ -34,16 +40,17 @@ pub(super) fn check(history: &History, plan: &Plan, was_full: bool) -> Checked {
             }
             let stream = (
                 message.publisher,
+                excuses.is_cluster.then(|| message.transmissions[0].link),
                 message.topic.as_str(),
                 message.qos,
                 delivery.qos,
             );
             let before = last.insert(stream, (id, delivery));
             // The first transmission of a resent message may have matched no subscription.
-            let is_repeated =
-                message.copies() > 1 || was_full && may_follow_refusal(history, message);
+            let is_repeated = message.copies() > 1
+                || excuses.was_disk_full && may_follow_refusal(history, message);
             // A crash can undo a drop from this queue.
-            let is_restored = plan.has_small_queues()
+            let is_restored = excuses.has_small_queues
                 && is_drop_confirmed
                 && before.is_some_and(|(_, before)| history.has_crashed(before, delivery));
             let before = before.map(|(id, _)| id);
@@ -57,6 +64,32 @@ pub(super) fn check(history: &History, plan: &Plan, was_full: bool) -> Checked {
                     )
                 },
             )?;
+        }
+    }
+    Ok(())
+}
+
+fn check_across_topics(history: &History, session: &Session) -> Checked {
+    for subscription in &session.subscriptions {
+        let ends = [subscription.replaced, subscription.unsubscribed];
+        let mut latest = BTreeMap::new();
+        for id in &subscription.expected {
+            let message = history.message(*id);
+            let arrived = session.arrived.get(id).copied();
+            let Some(arrived) = arrived.filter(|it| ends.iter().flatten().all(|end| it < end))
+            else {
+                continue;
+            };
+            if message.acknowledged.is_none() || message.delay_s.is_some() {
+                continue;
+            }
+            let previous_qos2 = latest.get(&(message.publisher, Qos::ExactlyOnce)).copied();
+            let previous = latest.insert((message.publisher, message.qos), (arrived, *id));
+            if let Some((before, earlier)) = previous.max(previous_qos2) {
+                ensure(before < arrived, "ordered", || {
+                    format!("{} got {id} before {earlier}", session.client_id)
+                })?;
+            }
         }
     }
     Ok(())

@@ -10,22 +10,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wire_message::Qos;
 
-use crate::context::SimContext;
 use crate::history::{Delivery, History, PublishId, Published, Session};
 use crate::links::LinkId;
 use crate::violation::{Checked, ensure};
 
-/// Checks the deliveries of the final subscriber, which has the last session.
-pub(crate) fn check(context: &SimContext) -> Checked {
-    let history = &context.history;
-    let Some(probe) = history.sessions.last() else {
-        return Ok(());
-    };
+/// Checks the deliveries of a subscriber that began after all others had stopped publishing.
+pub(crate) fn check(history: &History, probe: &Session) -> Checked {
+    let is_wanted = |topic: &&str| probe.subscriptions.iter().any(|it| it.matches(topic));
     let topics: BTreeSet<&str> = history
         .published
         .iter()
         .filter(|message| message.retain)
         .map(|message| message.topic.as_str())
+        .filter(is_wanted)
         .collect();
     let mut found = BTreeMap::<&str, Vec<Option<PublishId>>>::new();
     for delivery in probe.deliveries.iter().filter(|delivery| delivery.retain) {
@@ -42,16 +39,10 @@ pub(crate) fn check(context: &SimContext) -> Checked {
         })?;
         let value = retained.first().copied().flatten();
         ensure(last.contains(&value), "retained", || {
-            format!("{topic}: {value:?} is retained, one of {last:?} should be")
+            format!("{topic}: a new subscriber gets {value:?}, and not one of {last:?}")
         })?;
         // Shared subscriptions get no retained messages, and no order.
-        let is_shared =
-            |session: &&Session| session.subscriptions.iter().any(|one| one.group.is_some());
-        for session in history
-            .sessions
-            .iter()
-            .filter(|session| !is_shared(session))
-        {
+        for session in history.sessions.iter().filter(|it| !it.is_member()) {
             check_live(history, session, topic)?;
             check_after_retained(history, session, topic)?;
         }
@@ -138,10 +129,7 @@ fn check_after_retained(history: &History, session: &Session, topic: &str) -> Ch
 /// The messages that may be the last one retained on a topic; `None` stands for none at all.
 fn candidates(history: &History, topic: &str) -> BTreeSet<Option<PublishId>> {
     let all: Vec<(PublishId, &Published)> = history
-        .published
-        .iter()
-        .enumerate()
-        .map(|(number, message)| (PublishId(number), message))
+        .messages()
         .filter(|(_, message)| message.retain && message.topic == topic)
         .collect();
     let mut last: BTreeSet<Option<PublishId>> = all

@@ -12,7 +12,7 @@ use crate::violation::{Checked, ensure};
 
 /// Checks the property for every delivery.
 pub(super) fn check(history: &History) -> Checked {
-    for session in &history.sessions {
+    for session in history.sessions.iter().filter(|it| !it.reads_stream) {
         for delivery in &session.deliveries {
             check_one(history, session, delivery)?;
         }

@@ -18,6 +18,7 @@ use super::defect::ReplicatedDefect;
 use super::logs::records;
 use super::machine::Machine;
 use super::oracle::Oracle;
+use crate::history::{PublishId, marked_in};
 use crate::rules::BUFFER;
 use crate::violation::{Checked, ensure};
 
@@ -41,11 +42,8 @@ pub(super) fn rules() -> Arc<RuleSet> {
 }
 
 /// The messages whose outputs occur in `bytes`.
-pub(super) fn outputs_in(bytes: &[u8]) -> impl Iterator<Item = usize> {
-    bytes.split(|byte| *byte == b'<').filter_map(|part| {
-        let digits = part.strip_prefix(b"MESSAGE ")?.get(..6)?;
-        str::from_utf8(digits).ok()?.parse().ok()
-    })
+pub(super) fn outputs_in(bytes: &[u8]) -> impl Iterator<Item = PublishId> {
+    marked_in(bytes, b"<MESSAGE>")
 }
 
 /// The simulated action. Like the real one, it reads only as many entries as the shards have reported.
@@ -86,7 +84,7 @@ impl Action {
             _ = walk_buffer(machine.image(), start, &mut |position, entry| {
                 for message in outputs_in(entry.expect("nothing damages it").output) {
                     context.log(format_args!(
-                        "the target gets m{message} from p{}",
+                        "the target gets {message} from p{}",
                         partition(*term)
                     ));
                     oracle.reached_target(message);

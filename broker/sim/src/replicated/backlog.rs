@@ -5,8 +5,8 @@ use store_model::limits::SNAPSHOT_CHUNK_BYTES_MAX;
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{Connect, Packet, PacketId, Publish, Version};
 
-use super::client::Client;
 use super::context::PARTITIONS;
+use super::fleet::Script;
 use super::world::{World, running};
 use crate::replicated::machine::ConnectionId;
 
@@ -16,15 +16,11 @@ const TOPIC: &str = "$backlog";
 /// An MQTT 3.1.1 SUBSCRIBE to that topic with QoS 1.
 const SUBSCRIBE: &[u8] = b"\x82\x0d\x00\x09\x00\x08$backlog\x01";
 
-/// No other client uses it.
-const CONNECTION_ID: ConnectionId = ConnectionId(0);
-
 impl World {
     /// Connects a client that publishes to itself and acknowledges nothing. It shares the partition of
     /// a stored client.
     pub(super) fn create_backlog(&mut self) {
-        let stored = self.clients.iter().filter(|it| it.is_stored());
-        let partitions: Vec<_> = stored.map(Client::partition).collect();
+        let partitions: Vec<_> = self.fleet.iter().filter_map(Script::partition).collect();
         let partition = self.context.rng.pick(&partitions);
         let mut id = "backlog".to_owned();
         while PartitionId::of(&id, PARTITIONS) != partition {
@@ -37,8 +33,9 @@ impl World {
             .and_then(|it| it.leader);
         let node = leader.and_then(|it| running(&mut self.nodes, it.member));
         let machine = &mut node.expect("no fault has happened yet").machine;
-        machine.open(CONNECTION_ID, self.context.now);
-        machine.send(CONNECTION_ID, &packets(&id), self.context.now);
+        let socket = ConnectionId(self.context.history.begin_connection(None).0);
+        machine.open(socket, self.context.now);
+        machine.send(socket, &packets(&id), self.context.now);
         self.context
             .log(format_args!("p{} gets a backlog", partition.0));
     }

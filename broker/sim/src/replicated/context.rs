@@ -10,6 +10,8 @@ use wire_message::{Instant, Qos};
 
 use super::defect::ReplicatedDefect;
 use super::permanent::PermanentFault;
+use crate::client::Recorder;
+use crate::history::History;
 use crate::plan::commit_settings;
 use crate::trace::Trace;
 
@@ -78,7 +80,7 @@ pub struct ReplicatedStats {
     pub skipped_items: u64,
     /// Requests to import a chunk, with repetitions.
     pub import_requests: u64,
-    /// Commands that were unacknowledged when their node was marked as failed.
+    /// Messages that were unacknowledged when their node was marked as failed.
     pub void_publishes: u64,
     /// Nodes that gossip forgot.
     pub forgotten: u64,
@@ -138,6 +140,12 @@ pub(super) struct Context {
     /// Decides what damage destroys and how it is repaired, so that this shifts no other choice.
     pub(super) damage_rng: Rng,
     pub(super) trace: Trace,
+    /// What the clients saw.
+    pub(super) history: History,
+    /// The number of clients so far.
+    pub(super) clients: usize,
+    /// The number of the fleet's messages so far.
+    pub(super) fleet_messages: usize,
     pub(super) stats: ReplicatedStats,
     pub(super) defect: Option<ReplicatedDefect>,
     pub(super) machines: usize,
@@ -199,6 +207,9 @@ impl Context {
             rng,
             damage_rng: Rng::new(!seed),
             trace: Trace::new(with_trace),
+            history: History::default(),
+            clients: 0,
+            fleet_messages: 0,
             stats: ReplicatedStats::default(),
             defect: None,
             machines,
@@ -253,7 +264,7 @@ impl Context {
     }
 
     /// Whether the run has the publishers that check the order after an absence.
-    pub(super) const fn sends_commands(&self) -> bool {
+    pub(super) const fn has_senders(&self) -> bool {
         !self.has_clean_traffic && self.permanent.is_none()
     }
 
@@ -263,6 +274,15 @@ impl Context {
 
     pub(super) fn injects(&self, defect: ReplicatedDefect) -> bool {
         self.defect == Some(defect)
+    }
+
+    /// Where clients record what happens now.
+    pub(super) const fn recorder(&mut self) -> Recorder<'_> {
+        Recorder {
+            now: self.now,
+            history: &mut self.history,
+            trace: &mut self.trace,
+        }
     }
 
     pub(super) fn log(&mut self, text: Arguments<'_>) {

@@ -118,7 +118,7 @@ impl ReplicatedDefect {
                 context.permanent == Some(PermanentFault::HungDisk)
             }
             Self::WillUpdatesLost => context.will_grace_s > 0,
-            Self::VoidPublishRepeated => context.sends_commands(),
+            Self::VoidPublishRepeated => context.has_senders(),
             Self::LinksBlocked => context.has_clean_traffic,
             Self::QueueBacklogLost | Self::QueueLimited | Self::StreamRecordLost => {
                 context.has_streams

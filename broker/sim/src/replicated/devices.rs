@@ -1,20 +1,19 @@
 //! Devices with wills, which never close a connection without DISCONNECT and never give up waiting.
 //!
-//! They have their own topics and oracle. Those with stored sessions connect to healthy machines.
+//! They have their own topics. Those with stored sessions connect to healthy machines.
 
-mod client;
-mod oracle;
+mod device;
 
 use core::time::Duration;
 
-use shard_replication::{PartitionId, PartitionMap};
-use wire_message::Instant;
+use shard_replication::PartitionId;
 
-use self::client::{Device, Role};
-use self::oracle::WillOracle;
+use self::device::{Device, Role};
 use super::context::{Context, FAILOVER_TIMEOUT, PARTITIONS};
-use super::network::Network;
 use super::node::Node;
+use super::node_client::Environment;
+use crate::history::History;
+use crate::property::{check_received, check_wills};
 use crate::violation::Checked;
 
 /// The longest time without a round trip while a healthy majority exists. Stalled commits take three
@@ -24,13 +23,13 @@ const PROGRESS_BOUND: Duration = FAILOVER_TIMEOUT.saturating_mul(6);
 #[derive(Default)]
 pub(super) struct Devices {
     clients: Vec<Device>,
-    oracle: WillOracle,
+    connections: usize,
     /// Whether the device of each partition must complete its round trips within the bound.
     pub(super) must_progress: bool,
 }
 
 impl Devices {
-    pub(super) fn new(context: &Context) -> Self {
+    pub(super) fn new(context: &mut Context) -> Self {
         if context.will_grace_s == 0 {
             return Self::default();
         }
@@ -47,25 +46,19 @@ impl Devices {
         let clients = roles.into_iter().zip(partitions).enumerate();
         Self {
             clients: clients
-                .map(|(number, (role, partition))| Device::new(number, role, partition))
+                .map(|(number, (role, partition))| Device::new(number, role, partition, context))
                 .collect(),
             ..Self::default()
         }
     }
 
-    pub(super) fn step(
-        &mut self,
-        nodes: &mut [Option<Node>],
-        network: &Network,
-        map: &PartitionMap,
-        context: &mut Context,
-    ) -> Checked {
+    pub(super) fn step(&mut self, environment: &mut Environment<'_>) -> Checked {
         for device in self.clients.iter().filter(|_| self.must_progress) {
-            device.check_progress(PROGRESS_BOUND, context.now)?;
+            device.check_progress(PROGRESS_BOUND, environment.context.now)?;
         }
         self.clients
             .iter_mut()
-            .try_for_each(|it| it.step(nodes, network, map, &mut self.oracle, context))
+            .try_for_each(|it| it.step(&mut self.connections, environment))
     }
 
     /// Lets each device complete one last round trip.
@@ -74,9 +67,11 @@ impl Devices {
     }
 
     /// Disconnects the clean sessions, after which no outbox may hold the copy of a will.
-    pub(super) fn end_clean_sessions(&mut self, nodes: &mut [Option<Node>], now: Instant) {
+    pub(super) fn end_clean_sessions(&mut self, nodes: &mut [Option<Node>], context: &mut Context) {
         for device in self.clients.extract_if(.., |it| it.is_clean()) {
-            device.leave(nodes, now);
+            if let Some(mut old) = device.leave(context) {
+                old.flush(nodes, context.now);
+            }
         }
     }
 
@@ -84,7 +79,12 @@ impl Devices {
         self.clients.iter().try_for_each(Device::check_stopped)
     }
 
-    pub(super) const fn wills(&self) -> &WillOracle {
-        &self.oracle
+    /// Checks that the monitor has the will of each device that is gone, and of none that has returned or sent DISCONNECT.
+    pub(super) fn check_wills(&self, history: &History) -> Checked {
+        check_wills(history)?;
+        let monitor = self.clients.first().and_then(Device::session);
+        monitor.map_or(Ok(()), |it| {
+            check_received(history, &history.sessions[it.0])
+        })
     }
 }

@@ -348,8 +348,8 @@ impl World {
         for node in self.nodes.iter_mut().flatten() {
             (node.paused_until, node.disk_stalled_until) = (Instant::ZERO, Instant::ZERO);
         }
-        for client in &mut self.clients {
-            client.wake();
+        for script in &mut self.fleet {
+            script.wake();
         }
     }
 }

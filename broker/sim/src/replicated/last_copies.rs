@@ -1,11 +1,10 @@
 //! A run in which all copies of all partitions are damaged, and later one store beside intact peers.
 
-mod clients;
-mod connection;
+mod workload;
 
 use core::time::Duration;
 
-use self::clients::{Clients, Goal};
+use self::workload::{Goal, Workload};
 use super::context::{NEVER, label};
 use super::logs::check_store;
 use super::world::World;
@@ -25,12 +24,12 @@ const STAYING: usize = 10;
 
 pub(super) struct LastCopies<'a> {
     world: &'a mut World,
-    clients: Clients,
+    clients: Workload,
 }
 
 impl<'a> LastCopies<'a> {
     pub(super) fn new(world: &'a mut World) -> Self {
-        let clients = Clients::new();
+        let clients = Workload::new(&mut world.context);
         Self { world, clients }
     }
 
@@ -43,6 +42,7 @@ impl<'a> LastCopies<'a> {
         for node in self.world.nodes.iter().flatten() {
             check_store(node.process.member.node, node.machine.image())?;
         }
+        self.world.check_deliveries()?;
         self.world.balance.check(&self.world.nodes)
     }
 
@@ -112,7 +112,7 @@ impl<'a> LastCopies<'a> {
         self.clients.set_goal(Goal::Online, 0);
         self.wait_for(|it| {
             it.clients.check_idle(it.world.context.now)?;
-            it.clients.check_delivered()
+            it.world.oracle.check_delivered(&it.world.context.history)
         })
     }
 
@@ -130,8 +130,7 @@ impl<'a> LastCopies<'a> {
     fn advance(&mut self, milliseconds: u32) -> Checked {
         for _ in 0..milliseconds {
             self.world.step_cluster()?;
-            self.clients
-                .step(&mut self.world.nodes, &mut self.world.context)?;
+            self.clients.step(&mut self.world.cluster())?;
         }
         Ok(())
     }

@@ -14,23 +14,24 @@
 //! complete when the node has adopted its map, and has then acknowledged a third client's delayed message.
 //! No client can see the adoption, so the engines are asked, but they must have adopted a map soon after it and the last fault.
 
-mod client;
 mod order;
+mod script;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use cluster_link::link::Epoch;
 use shard_engine::Engine;
 use shard_replication::{Member, PartitionMap};
 use wire_message::{Instant, Qos};
 
-use self::client::{CleanClient, Job};
 use self::order::Order;
+use self::script::{Job, Script};
 use super::context::{AFTERMATH, Context, FAILOVER_TIMEOUT, label};
 use super::network::{LATE_MS, Network, Role};
 use super::node::Node;
+use super::node_client::Environment;
+use crate::history::PublishId;
 use crate::violation::{Checked, ensure};
 
 /// One late segment and a few turns, which is well below the failover timeout.
@@ -48,12 +49,11 @@ const TICK_MS: u64 = 20;
 #[derive(Default)]
 pub(super) struct CleanTraffic {
     /// By machine.
-    subscribers: Vec<CleanClient>,
-    publishers: Vec<CleanClient>,
-    probers: Vec<CleanClient>,
+    subscribers: Vec<Script>,
+    publishers: Vec<Script>,
+    probers: Vec<Script>,
     /// The healthy paths, by the publisher's and the subscriber's machine.
     paths: BTreeMap<(usize, usize), Path>,
-    messages: usize,
     /// By the subscriber's machine.
     orders: Vec<Order>,
     /// When each machine was last paused, cut off from the majority or marked as failed.
@@ -72,18 +72,27 @@ struct Path {
     /// It changes when a link is replaced.
     last_socket: u64,
     /// The messages that must arrive, and when they were sent.
-    owed: BTreeMap<usize, (Qos, Instant)>,
+    owed: BTreeMap<PublishId, (Qos, Instant)>,
 }
 
 impl CleanTraffic {
-    pub(super) fn new(machines: usize, context: &Context) -> Self {
-        let machines = (0..machines).filter(|_| context.has_clean_traffic);
-        let all = |job| machines.clone().map(move |_| CleanClient::new(job));
+    pub(super) fn new(context: &mut Context) -> Self {
+        let machines = 0..if context.has_clean_traffic {
+            context.machines
+        } else {
+            0
+        };
+        let mut all = |job| {
+            machines
+                .clone()
+                .map(|it| Script::new(job, it, context))
+                .collect()
+        };
         Self {
-            subscribers: all(Job::Subscribe).collect(),
-            publishers: all(Job::Publish).collect(),
-            probers: all(Job::Probe).collect(),
-            orders: machines.clone().map(|_| Order::default()).collect(),
+            subscribers: all(Job::Subscribe),
+            publishers: all(Job::Publish),
+            probers: all(Job::Probe),
+            orders: machines.map(|_| Order::default()).collect(),
             ..Self::default()
         }
     }
@@ -93,66 +102,61 @@ impl CleanTraffic {
         self.is_stopped = true;
     }
 
-    pub(super) fn step(
-        &mut self,
-        nodes: &mut [Option<Node>],
-        network: &Network,
-        map: &Arc<PartitionMap>,
-        context: &mut Context,
-    ) -> Checked {
+    pub(super) fn step(&mut self, environment: &mut Environment<'_>) -> Checked {
+        let (nodes, now) = (&*environment.nodes, environment.context.now);
+        let (network, map) = (environment.network, environment.consensus.map());
         let clients = self.publishers.iter_mut().zip(&mut self.probers);
-        for ((publisher, prober), node) in clients.zip(nodes.iter()) {
+        for ((publisher, prober), node) in clients.zip(nodes) {
             let is_reliable =
                 |map: &PartitionMap| node.as_ref().is_some_and(|it| can_rely_on(map, it, nodes));
             publisher.exchange.take_if(|it| !is_reliable(&it.map));
             prober.exchange.take_if(|it| !is_reliable(&it.map));
         }
-        if !context.now.as_millis().is_multiple_of(TICK_MS) {
+        if !now.as_millis().is_multiple_of(TICK_MS) {
             return Ok(());
         }
-        self.check_adopted(nodes, map, context)?;
+        self.check_adopted(nodes, map, environment.context)?;
         let machines = self.publishers.len();
-        for (to, node) in nodes.iter_mut().enumerate().take(machines) {
-            self.publishers[to].poll(node.as_mut(), context)?;
-            for message in self.publishers[to].take_acknowledged() {
+        for to in 0..machines {
+            for message in self.publishers[to].poll(environment)? {
                 for order in &mut self.orders {
-                    order.note_acknowledged(message, context.now);
+                    order.note_acknowledged(message, now);
                 }
             }
-            self.probers[to].poll(node.as_mut(), context)?;
-            for message in self.subscribers[to].poll(node.as_mut(), context)? {
-                context.stats.merged += u64::from(self.orders[to].check_delivery(to, message)?);
+            self.probers[to].poll(environment)?;
+            for message in self.subscribers[to].poll(environment)? {
+                let is_merged = self.orders[to].check_delivery(to, message)?;
+                environment.context.stats.merged += u64::from(is_merged);
                 for (_, path) in self.paths.iter_mut().filter(|(ends, _)| ends.1 == to) {
                     path.owed.remove(&message);
                 }
             }
         }
-        self.note_absences(nodes, network, map, context.now);
+        let nodes = &*environment.nodes;
+        self.note_absences(nodes, network, map, now);
         for from in 0..machines {
             for to in 0..machines {
-                self.check_path((from, to), nodes, network, context.now)?;
+                self.check_path((from, to), nodes, network, now)?;
             }
             let paths = self.paths.range((from, 0)..(from + 1, 0));
-            let settled = paths.filter(|(_, it)| context.now.since(it.since) >= SETTLING);
+            let settled = paths.filter(|(_, it)| now.since(it.since) >= SETTLING);
             self.publishers[from].note_paths(settled.count() == machines);
         }
         let is_running = |member| network.responsive.iter().any(|it| it.member == member);
         let mut leaders = map.partitions().filter_map(|(_, it)| it.leader);
         let is_failover = leaders.any(|it| !is_running(it.member));
         for from in 0..machines {
+            let nodes = &*environment.nodes;
             let is_reliable = nodes[from]
                 .as_ref()
                 .is_some_and(|it| can_rely_on(map, it, nodes));
-            if let Some(node) = &mut nodes[from]
-                && !self.is_stopped
-                && node.is_reading(context.now)
-            {
+            if !self.is_stopped && environment.is_reading(from) {
                 if is_reliable && self.publishers[from].exchange.is_none() {
-                    self.probers[from].probe_exchange(node, map, context);
+                    self.probers[from].probe_exchange(environment);
                     self.publishers[from].adopt_exchange(&mut self.probers[from]);
                 }
-                if context.rng.below(2 * machines) == 0 {
-                    self.publish(node, is_failover, context);
+                if environment.context.rng.below(2 * machines) == 0 {
+                    self.publish(from, is_failover, environment);
                 }
             }
         }
@@ -241,20 +245,25 @@ impl CleanTraffic {
         })
     }
 
-    fn publish(&mut self, node: &mut Node, is_failover: bool, context: &mut Context) {
-        let (from, message, now) = (node.process.machine_index(), self.messages, context.now);
+    fn publish(&mut self, from: usize, is_failover: bool, environment: &mut Environment<'_>) {
         let levels = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce];
-        let qos = context.rng.pick(&levels);
-        let client = if qos == Qos::AtMostOnce {
+        let (qos, now) = (
+            environment.context.rng.pick(&levels),
+            environment.context.now,
+        );
+        let script = if qos == Qos::AtMostOnce {
             &mut self.subscribers[from]
         } else {
             &mut self.publishers[from]
         };
-        self.messages += 1;
-        let is_held = client.has_seen_pause && now < node.holds_input_until;
+        let Some(message) = script.publish(qos, environment) else {
+            return;
+        };
         let others = self.orders.iter_mut().enumerate().filter(|it| it.0 != from);
         others.for_each(|(_, order)| order.note_sent(message, qos, now));
-        if !client.publish(node, message, qos, context) || !client.is_bounded(qos) || is_held {
+        let (node, context) = (&environment.nodes[from], &mut *environment.context);
+        let is_held = script.has_seen_pause && node.iter().any(|it| now < it.holds_input_until);
+        if !script.is_bounded(qos) || is_held {
             return;
         }
         for (_, path) in self.paths.range_mut((from, 0)..(from + 1, 0)) {
@@ -300,7 +309,7 @@ impl CleanTraffic {
             let start = start.unwrap_or_default().max(*sent_at);
             ensure(now <= start + DELAY_MAX, "latency", || {
                 let (from, to) = (from + 1, to + 1);
-                format!("l{message} with {qos:?} is late from machine {from} to {to}")
+                format!("{message} with {qos:?} is late from machine {from} to {to}")
             })
         })
     }

@@ -13,20 +13,8 @@ use store_model::{
 use super::action::outputs_in;
 use super::context::{PARTITIONS, label};
 use super::effect::Effect;
+use crate::history::{MARKER, PublishId, marked_in};
 use crate::violation::{Checked, Violation, ensure};
-
-/// The payload of a message, which can be recognized inside a log entry.
-pub(super) fn payload(message: usize) -> String {
-    format!("<message {message:06}")
-}
-
-/// The messages whose payloads occur in `bytes`.
-pub(super) fn messages_in(bytes: &[u8]) -> impl Iterator<Item = usize> {
-    bytes.split(|byte| *byte == b'<').filter_map(|part| {
-        let digits = part.strip_prefix(b"message ")?.get(..6)?;
-        str::from_utf8(digits).ok()?.parse::<usize>().ok()
-    })
-}
 
 #[derive(Default)]
 struct SyncedLog {
@@ -71,14 +59,16 @@ pub(super) struct Logs([Replicas; PARTITIONS as usize]);
 
 impl Logs {
     /// The number of disks that have synced a message in the log or a snapshot of a partition.
-    pub(super) fn copies(&self, partition: PartitionId, message: usize) -> usize {
+    pub(super) fn copies(&self, partition: PartitionId, message: PublishId) -> usize {
         let holds = |entry: &LogEntry| {
             let parts = entry
                 .bodies
                 .iter()
                 .map(|it| &it.record)
                 .chain([&entry.data]);
-            parts.flat_map(|it| messages_in(it)).any(|it| it == message)
+            parts
+                .flat_map(|it| marked_in(it, MARKER))
+                .any(|it| it == message)
         };
         let disks = self.0[usize::from(partition.0)].disks.values();
         disks
@@ -87,7 +77,7 @@ impl Logs {
     }
 
     /// The number of disks that have synced a rule's output for a message.
-    pub(super) fn output_copies(&self, message: usize) -> usize {
+    pub(super) fn output_copies(&self, message: PublishId) -> usize {
         let holds = |entry: &LogEntry| outputs_in(&entry.data).any(|it| it == message);
         let logs = self.0.iter().flat_map(|it| it.disks.values());
         logs.filter(|log| log.entries.iter().rev().any(holds))

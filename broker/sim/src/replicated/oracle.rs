@@ -1,14 +1,11 @@
-//! The required deliveries (*obligations*), derived from what the clients have seen.
+//! What only the logs and maps of a cluster can tell: which subscriptions a node had to know, and how many copies a message had.
 
 mod buffered;
 mod group;
-mod kind;
-mod order;
 mod retained;
-mod wills;
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_link::NodeId;
@@ -19,66 +16,81 @@ use self::group::Group;
 use self::retained::Retained;
 use super::context::{CLOCK_SKEW_MS, Context};
 use super::logs::Logs;
-use crate::violation::{Checked, Violation, ensure};
+use crate::history::{History, PublishId, SessionId, Subscription, WillState};
+use crate::property::check_received;
+use crate::violation::{Checked, ensure};
 
-pub(super) use self::group::{GROUP_TOPIC, SECOND_GROUP, is_shared};
-pub(super) use self::kind::Kind;
+pub(super) use self::group::{GROUP_TOPIC, SECOND_GROUP};
 
-/// Whether a filter matches a topic. All topics have two levels.
-pub(super) fn is_match(filter: &str, topic: &str) -> bool {
-    filter
-        .split('/')
-        .zip(topic.split('/'))
-        .all(|(wanted, level)| wanted == level || wanted == "+" || wanted == "#")
-}
-
-struct Message {
-    publisher: usize,
-    kind: Kind,
-    topic: &'static str,
-    sent_at: Instant,
-    is_repeated: bool,
-    is_acknowledged: bool,
-    /// The subscriptions in force when it was sent.
-    subscriptions: Vec<usize>,
-}
-
+/// What a client knows of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Active,
-    /// It may have ended. Its obligations accrue, and count if it turns out to exist.
+    /// It may have ended. What it expects counts if it turns out to exist.
     InDoubt,
     Ended,
 }
 
-/// A stored subscription, from its SUBACK. The filters of one client never overlap.
-struct Subscription {
-    client: usize,
-    partition: PartitionId,
-    filter: &'static str,
-    since: Instant,
-    state: State,
-    /// From the leader's map at SUBSCRIBE to the latest at SUBACK.
-    maps: Vec<Arc<PartitionMap>>,
-    /// Acknowledged messages and due wills that have not arrived.
-    owed: BTreeSet<usize>,
-    /// The first message that was acknowledged with fewer than two copies.
-    unreplicated: Option<usize>,
-    /// The position of the client's last delivery while it lasted.
-    last_delivery: usize,
+impl State {
+    pub(super) fn of(history: &History, session: SessionId, index: usize) -> Self {
+        let session = &history.sessions[session.0];
+        let it = &session.subscriptions[index];
+        let end = session.ended.or(it.unsubscribed).or(it.replaced);
+        match (it.granted, end, it.unsubscribe_sent) {
+            (Some(_), None, None) => Self::Active,
+            (Some(_), None, Some(_)) => Self::InDoubt,
+            _ => Self::Ended,
+        }
+    }
 }
 
-impl Subscription {
-    /// Fails if a message was acknowledged with fewer than two copies. Call it when the subscription is known to exist.
-    fn check_copies(&self) -> Checked {
-        let Some(message) = self.unreplicated else {
-            return Ok(());
-        };
-        let (client, filter, partition) = (self.client, self.filter, self.partition.0);
-        let text = format!(
-            "m{message} for c{client} {filter} was acknowledged without two copies in p{partition}"
-        );
-        Err(Violation::new("copies", text))
+/// A subscription of a stored session, from its SUBACK.
+struct Stored {
+    session: SessionId,
+    /// Its position in that session.
+    index: usize,
+    partition: PartitionId,
+    since: Instant,
+    /// From the leader's map at SUBSCRIBE to the latest at SUBACK.
+    maps: Vec<Arc<PartitionMap>>,
+    /// The first message that was acknowledged with fewer than two copies.
+    unreplicated: Option<PublishId>,
+}
+
+impl Stored {
+    fn of<'a>(&self, history: &'a History) -> &'a Subscription {
+        &history.sessions[self.session.0].subscriptions[self.index]
+    }
+
+    fn of_mut<'a>(&self, history: &'a mut History) -> &'a mut Subscription {
+        &mut history.session(self.session).subscriptions[self.index]
+    }
+
+    fn state(&self, history: &History) -> State {
+        State::of(history, self.session, self.index)
+    }
+
+    /// Whether it is in force for the publishers of a node that last knew itself to be live in the map `live`.
+    fn is_in_force(&self, host: NodeId, live: Option<&Version>) -> bool {
+        let failed = self.maps.iter().rfind(|map| map.live_node(host).is_none());
+        // A node that has never been live must not acknowledge before it knows all subscriptions.
+        failed
+            .zip(live)
+            .is_none_or(|(map, live)| *live > map.version())
+    }
+
+    /// Fails if it is active, and a message was acknowledged with fewer than two copies. Its session must be known to exist.
+    fn check_copies(&self, history: &History) -> Checked {
+        let found = self
+            .unreplicated
+            .filter(|_| self.state(history) == State::Active);
+        ensure(found.is_none(), "copies", || {
+            let client = &history.sessions[self.session.0].client_id;
+            let (filter, partition) = (&self.of(history).filter, self.partition.0);
+            format!(
+                "{found:?} for {client} {filter} was acknowledged without two copies in p{partition}"
+            )
+        })
     }
 }
 
@@ -88,291 +100,195 @@ pub(super) struct Oracle {
     pub(super) retained: Retained,
     /// Per node: the latest map version at which all its shards knew it to be live.
     pub(super) live_versions: BTreeMap<NodeId, Version>,
-    group: Group,
-    messages: Vec<Message>,
-    withdrawn_wills: BTreeSet<usize>,
+    pub(super) group: Group,
     /// Per message: the position of its first arrival at the action's target.
-    at_target: BTreeMap<usize, usize>,
-    subscriptions: Vec<Subscription>,
-    /// Per client and message: the position of the first delivery.
-    deliveries: BTreeMap<(usize, usize), usize>,
-    /// Per client with a stored session: the earliest time at which that can expire.
-    expiries: BTreeMap<usize, Instant>,
-    /// The deliveries to clean sessions: client, start of the session, message.
-    clean_deliveries: BTreeSet<(usize, Instant, usize)>,
-    /// Per client: the QoS 2 messages that its current session has received.
-    qos2_deliveries: BTreeMap<usize, BTreeSet<usize>>,
+    at_target: BTreeMap<PublishId, usize>,
+    subscriptions: Vec<Stored>,
+    /// The earliest time at which a stored session can expire.
+    expiries: BTreeMap<SessionId, Instant>,
 }
 
 impl Oracle {
-    pub(super) const fn next_message(&self) -> usize {
-        self.messages.len()
-    }
-
-    /// Whether a subscription is in force for publishers whose session runs on `host`.
-    fn is_in_force(&self, subscription: usize, host: NodeId) -> bool {
-        let mut maps = self.subscriptions[subscription].maps.iter();
-        let failed = maps.rfind(|map| map.live_node(host).is_none());
-        // A node that has never been live must not acknowledge before it knows all subscriptions.
-        let live = self.live_versions.get(&host);
-        failed
-            .zip(live)
-            .is_none_or(|(map, live)| *live > map.version())
-    }
-
-    pub(super) fn published(
+    /// Notes the subscriptions that a SUBACK has just granted to a stored session.
+    pub(super) fn subscribed(
         &mut self,
-        publisher: usize,
-        kind: Kind,
-        topic: &'static str,
-        host: NodeId,
-        now: Instant,
+        session: SessionId,
+        partition: PartitionId,
+        maps: Vec<Arc<PartitionMap>>,
+        context: &Context,
     ) {
-        let in_force = (0..self.subscriptions.len()).filter(|index| {
-            let it = &self.subscriptions[*index];
-            it.state != State::Ended && is_match(it.filter, topic) && self.is_in_force(*index, host)
-        });
-        let subscriptions = in_force.collect();
-        self.messages.push(Message {
-            publisher,
-            kind,
-            topic,
-            sent_at: now,
-            is_repeated: false,
-            is_acknowledged: false,
-            subscriptions,
-        });
-        self.sent_to_group(self.messages.len() - 1, host);
-    }
-
-    /// The publisher sends a message again, through a session that now runs on `host`.
-    pub(super) fn repeated(&mut self, message: usize, host: NodeId, context: &mut Context) {
-        context.stats.qos2_repeats +=
-            u64::from(matches!(self.messages[message].kind, Kind::Qos2(Some(_))));
-        let mut subscriptions = core::mem::take(&mut self.messages[message].subscriptions);
-        subscriptions.retain(|it| self.is_in_force(*it, host));
-        self.messages[message].subscriptions = subscriptions;
-        self.messages[message].is_repeated = true;
-        self.sent_to_group(message, host);
-    }
-
-    pub(super) fn sent_at(&self, message: usize) -> Instant {
-        self.messages[message].sent_at
-    }
-
-    pub(super) fn is_acknowledged(&self, message: usize) -> bool {
-        self.messages[message].is_acknowledged
-    }
-
-    pub(super) fn acknowledged(&mut self, message: usize, context: &mut Context) -> Checked {
-        self.messages[message].is_acknowledged = true;
-        self.check_group_copies(message, context)?;
-        self.check_output_copies(message, context)?;
-        self.retained.acknowledge(message, context)?;
-        let kind = self.messages[message].kind;
-        if let Some(outbox) = kind.holding_partition() {
-            ensure(self.logs.copies(outbox, message) >= 2, "copies", || {
-                format!(
-                    "m{message} was not on two disks of p{} when acknowledged",
-                    outbox.0
-                )
-            })?;
+        let all = &context.history.sessions[session.0].subscriptions;
+        let latest = all.iter().filter_map(|it| it.granted).max();
+        for index in (0..all.len()).filter(|it| all[*it].granted == latest) {
+            self.subscriptions.push(Stored {
+                session,
+                index,
+                partition,
+                since: context.now,
+                maps: maps.clone(),
+                unreplicated: None,
+            });
         }
-        for index in &self.messages[message].subscriptions {
-            let it = &mut self.subscriptions[*index];
-            if it.state == State::Ended {
+    }
+
+    /// A message is sent, or sent again, through a session that runs on `host`. That node may not know all subscriptions.
+    pub(super) fn sent(&self, id: PublishId, host: NodeId, context: &mut Context) {
+        let (history, live) = (&mut context.history, self.live_versions.get(&host));
+        if history.message(id).acknowledged.is_none() {
+            for it in self
+                .subscriptions
+                .iter()
+                .filter(|it| !it.is_in_force(host, live))
+            {
+                it.of_mut(history).expected.remove(&id);
+            }
+        }
+    }
+
+    /// Checks the copies of a message that has just been acknowledged. A stored publisher's session is in `own`.
+    pub(super) fn acknowledged(
+        &mut self,
+        id: PublishId,
+        (own, is_stored): (PartitionId, bool),
+        context: &mut Context,
+    ) -> Checked {
+        self.check_group_copies(id, context)?;
+        self.check_output_copies(id, context)?;
+        self.retained.check_copies(id, context)?;
+        let (history, stats) = (&context.history, &mut context.stats);
+        let message = history.message(id);
+        // The publisher's partition holds these when they are acknowledged, in place of the subscribers'.
+        let is_held = message.delay_s.is_some() || is_stored && message.qos == Qos::ExactlyOnce;
+        ensure(!is_held || self.logs.copies(own, id) >= 2, "copies", || {
+            format!("{id} was not on two disks of p{} when acknowledged", own.0)
+        })?;
+        for it in &mut self.subscriptions {
+            let (subscription, state) = (it.of(history), it.state(history));
+            if state == State::Ended
+                || subscription.group.is_some()
+                || !subscription.expected.contains(&id)
+            {
                 continue;
             }
-            if !self.deliveries.contains_key(&(it.client, message)) {
-                it.owed.insert(message);
+            if !is_held && it.unreplicated.is_none() && self.logs.copies(it.partition, id) < 2 {
+                it.unreplicated = Some(id);
             }
-            if kind.holding_partition().is_none()
-                && it.unreplicated.is_none()
-                && self.logs.copies(it.partition, message) < 2
-            {
-                it.unreplicated = Some(message);
-            }
-            if it.state == State::Active && self.expiries.get(&it.client) > Some(&context.now) {
-                context.stats.obligations += u64::from(kind == Kind::Qos1);
-                context.stats.qos2_obligations += u64::from(matches!(kind, Kind::Qos2(_)));
-                context.stats.delayed_obligations += u64::from(kind.is_delayed());
-                it.check_copies()?;
+            if state == State::Active && self.expiries.get(&it.session) > Some(&context.now) {
+                *match (message.delay_s, message.qos) {
+                    (Some(_), _) => &mut stats.delayed_obligations,
+                    (None, Qos::ExactlyOnce) => &mut stats.qos2_obligations,
+                    (None, _) => &mut stats.obligations,
+                } += 1;
+                it.check_copies(history)?;
             }
         }
         Ok(())
     }
 
-    pub(super) fn delivered(
-        &mut self,
-        client: usize,
-        message: usize,
-        clean_since: Option<Instant>,
-    ) -> Checked {
-        let position = self.deliveries.len();
-        let is_first = *self.deliveries.entry((client, message)).or_insert(position) == position;
-        for it in self.subscriptions_of(client) {
-            it.owed.remove(&message);
-            if is_first {
-                it.last_delivery = position;
-            }
-        }
-        let kind = self.messages[message].kind;
-        if kind.qos() == Qos::ExactlyOnce {
-            let received = self.qos2_deliveries.entry(client).or_default();
-            return ensure(received.insert(message), "exactly_once", || {
-                format!("c{client} got m{message} twice: {kind:?}")
-            });
-        }
-        let is_new =
-            clean_since.is_none_or(|since| self.clean_deliveries.insert((client, since, message)));
-        ensure(is_new || self.messages[message].is_repeated, "once", || {
-            format!("c{client} got m{message} twice")
-        })
-    }
-
-    /// A delivered message proves that its subscription exists, if it was published after the client
-    /// connected and the client is not `unsubscribing` from that.
+    /// A message that was published after its receiver connected proves that its subscription exists, unless the client is
+    /// `unsubscribing` from that.
     pub(super) fn confirm(
-        &mut self,
-        (client, connected_at): (usize, Instant),
-        message: usize,
+        &self,
+        session: SessionId,
+        topic: &str,
         unsubscribing: Option<&str>,
         context: &mut Context,
     ) -> Checked {
-        let Message { topic, sent_at, .. } = self.messages[message];
-        for it in self.subscriptions_of(client) {
-            if it.state == State::InDoubt
-                && sent_at > connected_at
-                && unsubscribing != Some(it.filter)
-                && is_match(it.filter, topic)
+        for it in self.subscriptions.iter().filter(|it| it.session == session) {
+            let subscription = it.of(&context.history);
+            if it.state(&context.history) == State::InDoubt
+                && unsubscribing != Some(&subscription.filter)
+                && subscription.matches(topic)
             {
-                context.log(format_args!("c{client} still has {}", it.filter));
+                it.of_mut(&mut context.history).unsubscribe_sent = None;
                 context.stats.survived += 1;
-                it.state = State::Active;
-                it.check_copies()?;
+                it.check_copies(&context.history)?;
             }
         }
         Ok(())
     }
 
-    fn subscriptions_of(&mut self, client: usize) -> impl Iterator<Item = &mut Subscription> {
-        self.subscriptions
-            .iter_mut()
-            .filter(move |it| it.client == client && it.state != State::Ended)
-    }
-
-    pub(super) fn subscribed(
-        &mut self,
-        client: usize,
-        partition: PartitionId,
-        filter: &'static str,
-        maps: Vec<Arc<PartitionMap>>,
-        since: Instant,
-    ) {
-        self.subscriptions.push(Subscription {
-            client,
-            partition,
-            filter,
-            since,
-            state: State::Active,
-            maps,
-            owed: BTreeSet::new(),
-            unreplicated: None,
-            last_delivery: 0,
-        });
-    }
-
-    pub(super) fn state(&self, client: usize, filter: &str) -> State {
-        let last = self
-            .subscriptions
-            .iter()
-            .rfind(|it| it.client == client && it.filter == filter);
-        last.map_or(State::Ended, |it| it.state)
-    }
-
-    pub(super) fn set_state(&mut self, client: usize, filter: &str, state: State) {
-        for it in self
-            .subscriptions_of(client)
-            .filter(|it| it.filter == filter)
-        {
-            it.state = state;
-        }
-    }
-
-    pub(super) fn end_session(&mut self, client: usize) {
-        self.expiries.remove(&client);
-        self.qos2_deliveries.remove(&client);
-        for it in self.subscriptions_of(client) {
-            it.state = State::Ended;
-        }
-    }
-
     /// Postpones the earliest expiry: the session was connected on its leader at `at` or later.
-    pub(super) fn renew_session(&mut self, client: usize, at: Instant, expiry_s: u32) {
+    pub(super) fn renew_session(&mut self, session: SessionId, at: Instant, expiry_s: u32) {
         let lifetime = Duration::from_millis(u64::from(expiry_s * 1000 - CLOCK_SKEW_MS));
-        self.expiries.insert(client, at + lifetime);
+        self.expiries.insert(session, at + lifetime);
     }
 
-    /// Checks Session Present. An earlier, unanswered CONNECT may have replaced an expired session.
+    /// Its client has asked to end a session.
+    pub(super) fn end_session(&mut self, session: Option<SessionId>) {
+        self.expiries.retain(|it, _| Some(*it) != session);
+    }
+
+    /// Checks Session Present for a client that `had` a session. An earlier, unanswered CONNECT may have replaced an expired one.
     pub(super) fn connected(
-        &mut self,
-        client: usize,
+        &self,
+        had: SessionId,
         is_present: bool,
         has_unanswered_connect: bool,
         context: &mut Context,
     ) -> Checked {
-        let Some(expiry) = self.expiries.get(&client) else {
+        let Some(expiry) = self.expiries.get(&had) else {
             return Ok(());
         };
-        let may_have_expired = context.now >= *expiry;
+        let (history, may_have_expired) = (&mut context.history, context.now >= *expiry);
         ensure(is_present || may_have_expired, "session", || {
-            format!("c{client} lost its session")
+            format!("{} lost its session", history.session(had).client_id)
         })?;
         context.stats.resumed += u64::from(!may_have_expired);
-        if !is_present {
-            context.stats.expired += 1;
-            self.end_session(client);
+        context.stats.expired += u64::from(!is_present);
+        if may_have_expired && has_unanswered_connect {
+            let now = history.next();
+            history.session(had).doubt_subscriptions(now);
         }
-        for it in self.subscriptions_of(client) {
-            if may_have_expired && has_unanswered_connect {
-                it.state = State::InDoubt;
-            } else if it.state == State::Active {
-                it.check_copies()?;
+        let mut own = self.subscriptions.iter().filter(|it| it.session == had);
+        own.try_for_each(|it| it.check_copies(history))
+    }
+
+    /// The connection of a will was still open on `host` at `at`, so the subscriptions from before that expect the will.
+    ///
+    /// A later one does not, because the cluster may publish a will long before its client notices the end of the connection.
+    pub(super) fn renew_will(
+        &self,
+        will: PublishId,
+        host: NodeId,
+        at: Instant,
+        history: &mut History,
+    ) {
+        for it in &self.subscriptions {
+            if it.state(history) != State::Ended
+                && it.since < at
+                && it.of(history).matches(&history.message(will).topic)
+                && it.is_in_force(host, self.live_versions.get(&host))
+            {
+                it.of_mut(history).expected.insert(will);
             }
         }
-        Ok(())
     }
 
-    pub(super) fn has_missing_deliveries(&self, client: usize) -> bool {
-        self.subscriptions
+    /// The client has left the will's connection without DISCONNECT.
+    pub(super) fn will_due(&self, will: PublishId, context: &mut Context) {
+        let history = &mut context.history;
+        history.set_will(will, WillState::Due);
+        let active = self
+            .subscriptions
             .iter()
-            .any(|it| it.client == client && it.state == State::Active && !it.owed.is_empty())
-    }
-
-    /// Whether a client has received the message `first` or a later one.
-    pub(super) fn has_received_since(&self, client: usize, first: usize) -> bool {
-        self.deliveries
-            .range((client, first)..(client + 1, 0))
-            .next()
-            .is_some()
+            .filter(|it| it.state(history) == State::Active);
+        let owed = active.filter(|it| it.of(history).expected.contains(&will));
+        context.stats.will_obligations += owed.count() as u64;
     }
 
     /// Checks that all required deliveries have arrived. All clients must be connected.
-    pub(super) fn check_delivered(&self) -> Checked {
-        self.check_group()?;
-        for it in self
-            .subscriptions
+    ///
+    /// A clean session may miss messages during a failover: see `latency`.
+    pub(super) fn check_delivered(&self, history: &History) -> Checked {
+        self.check_group(history)?;
+        let mut sessions = history
+            .sessions
             .iter()
-            .filter(|it| it.state == State::Active)
-        {
-            if let Some(first) = it.owed.first() {
-                let (client, filter, count) = (it.client, it.filter, it.owed.len());
-                let text = format!("c{client} {filter} misses {count} messages, first m{first}");
-                let property = self.messages[*first].kind.property();
-                return Err(Violation::new(property, text));
-            }
-            it.check_copies()?;
-        }
-        Ok(())
+            .filter(|it| it.is_stored && it.ended.is_none());
+        sessions.try_for_each(|it| check_received(history, it))?;
+        self.subscriptions
+            .iter()
+            .try_for_each(|it| it.check_copies(history))
     }
 }

@@ -1,17 +1,18 @@
-//! The workload on streams and queues, which has its own clients, topics and oracle.
+//! The workload on streams and queues, which has its own scripts, topics and oracle.
 
-mod client;
 mod oracle;
+mod script;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use shard_engine::{MessageKey, QueueDefinition, StreamDefinition};
 
-use self::client::{Role, StreamClient};
 use self::oracle::StreamOracle;
+use self::script::{Role, Script};
 use super::context::Context;
 use super::node::Node;
+use super::node_client::Environment;
 use crate::violation::Checked;
 
 /// No wildcard of the other clients matches them.
@@ -19,7 +20,7 @@ const TOPICS: [&str; 3] = ["$s/0", "$s/1", "$s/2"];
 
 #[derive(Default)]
 pub(super) struct Streams {
-    clients: Vec<StreamClient>,
+    clients: Vec<Script>,
     oracle: StreamOracle,
 }
 
@@ -78,17 +79,17 @@ impl Streams {
         let clients = roles
             .into_iter()
             .enumerate()
-            .map(|(number, (role, is_stored))| StreamClient::new(number, role, is_stored, context));
+            .map(|(number, (role, is_stored))| Script::new(number, role, is_stored, context));
         Self {
             clients: clients.collect(),
             oracle: StreamOracle::default(),
         }
     }
 
-    pub(super) fn step(&mut self, nodes: &mut [Option<Node>], context: &mut Context) -> Checked {
+    pub(super) fn step(&mut self, environment: &mut Environment<'_>) -> Checked {
         self.clients
             .iter_mut()
-            .try_for_each(|it| it.step(nodes, &mut self.oracle, context))
+            .try_for_each(|it| it.step(&mut self.oracle, environment))
     }
 
     /// Checks the state that must be reached after the faults.

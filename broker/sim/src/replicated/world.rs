@@ -5,26 +5,29 @@ use core::time::Duration;
 use cluster_link::NodeId;
 use shard_replication::{Incarnation, Member, PartitionId};
 use store_model::{Family, Operation};
-use wire_message::Instant;
+use wire_client::Settings;
+use wire_message::{Instant, Qos};
 
 use super::balance::Balance;
-use super::client::{Client, Environment};
-use super::commands::Commands;
 use super::consensus::Consensus;
-use super::context::{Context, REPLICAS, SESSION_WAIT, label, machine_index};
+use super::context::{CLOCK_SKEW_MS, Context, REPLICAS, SESSION_WAIT, label, machine_index};
 use super::devices::Devices;
 use super::faults::{Schedule, Trigger};
+use super::fleet::Script;
 use super::latency::CleanTraffic;
 use super::logs::{check_store, records, replicated_state};
-use super::machine::ConnectionId;
 use super::moves::check_balanced;
 use super::network::{Network, Process, Segment};
 use super::node::{Node, Persisted};
+use super::node_client::{Environment, NodeClient, session};
 use super::oracle::Oracle;
 use super::permanent::PermanentFault;
 use super::roaming::Roaming;
+use super::senders::Senders;
 use super::streams::Streams;
-use crate::violation::{Checked, ensure};
+use crate::client::Event;
+use crate::property::{self, Excuses};
+use crate::violation::{Checked, Violation, ensure};
 
 const HEARTBEAT_MS: u64 = 100;
 const WARM_UP_MS: u64 = 700;
@@ -40,12 +43,6 @@ const RECOVERY: Duration = Duration::from_secs(12);
 /// The further time within which the map must be balanced.
 const BALANCING: Duration = Duration::from_secs(12);
 
-/// MQTT 3.1.1 packets of a clean client without an ID, which subscribes to all retained topics.
-const READ_RETAINED: &[u8] = b"\x10\x0c\0\x04MQTT\x04\x02\0\0\0\0\x82\x10\0\x01\0\x0b$retained/#\0";
-
-/// No other client uses it.
-const RETAINED_READER: ConnectionId = ConnectionId(1);
-
 /// A machine, with the process that it runs or will start next.
 pub(super) struct Host {
     pub(super) process: Process,
@@ -60,14 +57,14 @@ pub(super) struct World {
     pub(super) nodes: Vec<Option<Node>>,
     pub(super) network: Network,
     pub(super) consensus: Consensus,
-    pub(super) clients: Vec<Client>,
+    pub(super) fleet: Vec<Script>,
     pub(super) schedule: Schedule,
     /// Whether all replicas have been in sync since the last loss of a disk.
     pub(super) may_lose_disk: bool,
     pub(super) balance: Balance,
     pub(super) roaming: Roaming,
     pub(super) oracle: Oracle,
-    commands: Commands,
+    senders: Senders,
     streams: Streams,
     devices: Devices,
     clean_traffic: CleanTraffic,
@@ -115,16 +112,16 @@ impl World {
             nodes: members.iter().map(|_| None).collect(),
             network: Network::default(),
             consensus: Consensus::new(&members[..initial_size], members.len(), &mut context),
-            clients: Client::all(members.len(), &mut context),
+            fleet: Script::all(members.len(), &mut context),
             schedule: Schedule::default(),
             may_lose_disk: true,
             balance: Balance::default(),
-            roaming: Roaming::new(&context),
+            roaming: Roaming::new(&mut context),
             oracle: Oracle::default(),
-            commands: Commands::new(&context),
+            senders: Senders::new(&mut context),
             streams: Streams::new(&mut context),
-            devices: Devices::new(&context),
-            clean_traffic: CleanTraffic::new(members.len(), &context),
+            devices: Devices::new(&mut context),
+            clean_traffic: CleanTraffic::new(&mut context),
             context,
         }
     }
@@ -144,17 +141,18 @@ impl World {
         self.clean_traffic.stop();
         self.devices.stop();
         self.balance.check(&self.nodes)?;
+        self.check_deliveries()?;
         let deadline = self.context.now + RECOVERY;
-        let first_probe = self.oracle.next_message();
+        let first_probe = self.context.history.next_message();
         self.wait_for(deadline, Self::check_recovered)?;
         // A late command can still cause a failover, in which clean subscribers miss a round of probes.
         loop {
-            self.clients.iter_mut().for_each(Client::probe);
+            self.fleet.iter_mut().for_each(Script::probe);
             self.wait_for(deadline, Self::check_recovered)?;
             let probed = self
-                .clients
+                .fleet
                 .iter()
-                .try_for_each(|it| it.check_probed(&self.oracle, first_probe));
+                .try_for_each(|it| it.check_probed(&self.context.history, first_probe));
             if probed.is_ok() || self.context.now >= deadline {
                 probed?;
                 break;
@@ -165,13 +163,13 @@ impl World {
         }
         self.wait_for(deadline, |it| {
             it.devices.check_stopped()?;
-            it.devices.wills().check()?;
-            it.devices.wills().check_evicted()
+            it.devices.check_wills(&it.context.history)?;
+            property::check_open_wills(&it.context.history)
         })?;
         self.check_presence()?;
         let deadline = deadline + Duration::from_millis(LATE_WILLS_MS);
         self.devices
-            .end_clean_sessions(&mut self.nodes, self.context.now);
+            .end_clean_sessions(&mut self.nodes, &mut self.context);
         self.wait_for(deadline, Self::check_replicas)?;
         if self.context.rng.chance(250) {
             self.wait_for(deadline + BALANCING, |world| {
@@ -184,9 +182,8 @@ impl World {
             check_store(node.process.member.node, node.machine.image())?;
         }
         self.balance.check(&self.nodes)?;
-        self.oracle.check_order()?;
-        self.oracle.check_withdrawn()?;
         self.read_retained()?;
+        self.check_deliveries()?;
         // Last, because the model of the logs then includes writes whose sync has not been reported.
         self.nodes.iter().flatten().try_for_each(|it| {
             self.oracle
@@ -206,7 +203,9 @@ impl World {
             self.advance(HEARTBEAT_MS)?;
         }
         if self.context.has_healthy_majority() {
-            self.wait_for(self.context.now + RECOVERY, |it| it.devices.wills().check())?;
+            self.wait_for(self.context.now + RECOVERY, |it| {
+                it.devices.check_wills(&it.context.history)
+            })?;
         }
         self.check_exclusions(fault)?;
         self.devices.must_progress = false;
@@ -221,28 +220,50 @@ impl World {
         }
         self.advance(LATE_WILLS_MS)?;
         self.wait_for(self.context.now + RECOVERY, |it| {
-            it.roaming.check(&it.nodes)
+            it.roaming.check(&it.nodes, &it.context.history)
         })?;
-        self.roaming.end(&mut self.nodes, self.context.now);
+        self.roaming.end(&mut self.nodes, &mut self.context);
         self.advance(HEARTBEAT_MS)
     }
 
     /// A new subscriber on each node must get all retained messages.
     fn read_retained(&mut self) -> Checked {
-        let now = self.context.now;
-        for node in self.nodes.iter_mut().flatten() {
-            node.machine.open(RETAINED_READER, now);
-            node.machine.send(RETAINED_READER, READ_RETAINED, now);
+        let (mut readers, deadline) = (Vec::new(), self.context.now + 2 * SESSION_WAIT);
+        for machine in 0..self.nodes.len() {
+            let id = format!("reader{machine}");
+            let mut reader = NodeClient::new(id, Settings::default(), &mut self.context);
+            reader.connect(machine, session(false), &mut self.cluster());
+            readers.push(reader);
         }
-        self.wait_for(now + 2 * SESSION_WAIT, |world| {
-            world.nodes.iter().flatten().try_for_each(|it| {
-                let bytes = &it.machine.connections[&RETAINED_READER].sent;
-                world
-                    .oracle
-                    .retained
-                    .check_delivered(it.process.member.node, bytes)
-            })
-        })
+        loop {
+            for reader in &mut readers {
+                let environment = &mut self.cluster();
+                if let [Event::Connected { .. }] = reader.poll(environment)?.0[..] {
+                    reader.subscribe(&["$retained/#"], Qos::AtMostOnce, environment);
+                }
+                reader.flush(environment.nodes, environment.context.now);
+            }
+            self.advance(HEARTBEAT_MS)?;
+            let history = &self.context.history;
+            let result = readers.iter().try_for_each(|reader| {
+                let session = reader.session.filter(|_| reader.has_no_work());
+                let text = || Violation::new("liveness", format!("{} is not served", reader.id));
+                property::check_retained(history, &history.sessions[session.ok_or_else(text)?.0])
+            });
+            if result.is_ok() || self.context.now >= deadline {
+                return result;
+            }
+        }
+    }
+
+    /// Checks that no client has got a wrong delivery so far.
+    pub(super) fn check_deliveries(&self) -> Checked {
+        let excuses = Excuses {
+            is_cluster: true,
+            clock_error: Duration::from_millis(CLOCK_SKEW_MS.into()),
+            ..Excuses::default()
+        };
+        property::check_deliveries(&self.context.history, excuses)
     }
 
     /// Runs the periodic anti-entropy once, after which all nodes must have all retained messages.
@@ -252,7 +273,10 @@ impl World {
         }
         self.wait_for(self.context.now + RECOVERY, |world| {
             let (mut nodes, retained) = (world.nodes.iter().flatten(), &world.oracle.retained);
-            nodes.try_for_each(|it| retained.check(it.process.member.node, it.machine.image()))
+            let history = &world.context.history;
+            nodes.try_for_each(|it| {
+                retained.check(it.process.member.node, it.machine.image(), history)
+            })
         })
     }
 
@@ -270,27 +294,11 @@ impl World {
         for _ in 0..milliseconds {
             self.step_cluster()?;
             self.run_clients()?;
-            self.streams.step(&mut self.nodes, &mut self.context)?;
-            self.devices.step(
-                &mut self.nodes,
-                &self.network,
-                self.consensus.map(),
-                &mut self.context,
-            )?;
-            self.roaming.step(&mut self.nodes, &mut self.context)?;
-            self.commands
-                .step(&mut self.nodes, self.consensus.map(), &mut self.context)?;
-            self.clean_traffic.step(
-                &mut self.nodes,
-                &self.network,
-                self.consensus.map(),
-                &mut self.context,
-            )?;
             if self.context.has_faults && self.context.permanent.is_none() {
                 self.inject_fault();
             }
-            for client in &mut self.clients {
-                client.flush(&mut self.nodes, self.context.now);
+            for script in &mut self.fleet {
+                script.flush(&mut self.nodes, self.context.now);
             }
         }
         Ok(())
@@ -394,22 +402,39 @@ impl World {
             .changed
             .take()
             .filter(|_| self.context.has_faults);
-        let mut environment = Environment {
+        let environment = &mut Environment {
             nodes: &mut self.nodes,
+            network: &self.network,
             consensus: &self.consensus,
             oracle: &mut self.oracle,
             schedule: &mut self.schedule,
             context: &mut self.context,
         };
-        for client in &mut self.clients {
-            client.step(&mut environment)?;
+        for script in &mut self.fleet {
+            script.step(environment)?;
             if let Some(filter) = changed
                 && environment.context.rng.chance(350)
             {
-                client.publish_to(filter, &mut environment);
+                script.publish_to(filter, environment);
             }
         }
-        Ok(())
+        self.streams.step(environment)?;
+        self.devices.step(environment)?;
+        self.roaming.step(environment)?;
+        self.senders.step(environment)?;
+        self.clean_traffic.step(environment)
+    }
+
+    /// The cluster, for a script that is not one of the world's own.
+    pub(super) fn cluster(&mut self) -> Environment<'_> {
+        Environment {
+            nodes: &mut self.nodes,
+            network: &self.network,
+            consensus: &self.consensus,
+            oracle: &mut self.oracle,
+            schedule: &mut self.schedule,
+            context: &mut self.context,
+        }
     }
 
     /// Checks that all nodes are connected and live, that all imports have ended, and that all replicas are in sync.
@@ -439,14 +464,14 @@ impl World {
 
     fn check_recovered(&self) -> Checked {
         self.check_rejoined()?;
-        self.clients.iter().try_for_each(Client::check_served)?;
-        self.oracle.check_delivered()
+        self.fleet.iter().try_for_each(Script::check_served)?;
+        self.oracle.check_delivered(&self.context.history)
     }
 
     fn check_replicas(&self) -> Checked {
         self.check_recovered()?;
         if self.context.has_rule {
-            self.oracle.check_target()?;
+            self.oracle.check_target(&self.context.history)?;
         }
         for node in self.nodes.iter().flatten() {
             node.action.check_drained(&node.machine)?;

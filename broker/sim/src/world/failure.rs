@@ -6,9 +6,9 @@ use store_model::StoreState;
 use wire_message::Qos;
 
 use super::World;
-use crate::client::{Behavior, Client, Kind};
 use crate::history::{ClientNumber, PublishId};
 use crate::plan::End;
+use crate::script::{Behavior, Kind, Script};
 use crate::storage::Storage;
 use crate::violation::{Checked, Violation, ensure};
 
@@ -37,26 +37,26 @@ impl World {
             if state == Some(StoreState::Failed) {
                 break;
             }
-            self.clients[1].publish_to("room/0/0".into(), &mut self.context)?;
+            self.clients[1].publish_to("room/0/0".into(), &mut self.context);
             self.round(ROUND, Behavior::Quiescing)?;
         }
         let first = PublishId(self.context.history.published.len());
         let first_transient = self.clients.len();
         for _ in 0..2 {
             let number = ClientNumber(self.clients.len());
-            let client = Client::new(number, Kind::Transient, &mut self.context);
+            let client = Script::new(number, Kind::Transient, &mut self.context);
             self.clients.push(client);
         }
         let are_served = |world: &Self| {
             world.clients[first_transient..]
                 .iter()
-                .all(Client::is_served)
+                .all(Script::is_served)
         };
         self.run_until("clients that need no disk are not served", are_served)?;
         for number in 0..MESSAGES {
             let (topic, context) = (format!("$passing/{number}"), &mut self.context);
-            self.clients[first_transient].publish_to(topic, context)?;
-            self.clients[1].publish_to(format!("room/0/{number}"), context)?;
+            self.clients[first_transient].publish_to(topic, context);
+            self.clients[1].publish_to(format!("room/0/{number}"), context);
             self.run_until("messages that need no disk are not taken", are_served)?;
         }
         self.run_until("messages that need no disk do not arrive", |world| {

@@ -7,10 +7,10 @@ use shard_engine::{DeliveryRates, Input};
 use store_model::StoreState;
 
 use super::World;
-use crate::client::{Behavior, Client, Kind};
 use crate::driver::Driver;
 use crate::history::{ClientNumber, Delivery, PublishId};
 use crate::plan::End;
+use crate::script::{Behavior, Kind, Script};
 use crate::storage::Storage;
 use crate::violation::{Checked, Violation, ensure};
 
@@ -44,10 +44,10 @@ impl World {
             client.disconnect(&mut self.context);
         }
         self.context.log(format_args!("calm"));
-        self.settle(Behavior::Quiescing, Client::is_settled)?;
+        self.settle(Behavior::Quiescing, Script::is_settled)?;
         // Let will delays and short sessions expire.
         self.advance_time(Duration::from_secs(10), Behavior::Quiescing)?;
-        self.settle(Behavior::Quiescing, Client::is_settled)?;
+        self.settle(Behavior::Quiescing, Script::is_settled)?;
         // A group's backlog moves page by page, after a delay.
         let mut delivered = 0;
         while self.context.plan.members + self.context.plan.pods > 0
@@ -55,11 +55,9 @@ impl World {
                 != self.context.stats.delivered
         {
             self.advance_time(Duration::from_secs(4), Behavior::Quiescing)?;
-            self.settle(Behavior::Quiescing, Client::is_settled)?;
+            self.settle(Behavior::Quiescing, Script::is_settled)?;
         }
         self.context.is_quiescent = true;
-        let now = self.context.history.next();
-        self.context.history.quiesced = Some(now);
         Ok(())
     }
 
@@ -74,20 +72,20 @@ impl World {
                 continue;
             };
             if !present.insert(group) {
-                offline.push(client.go_offline(&mut self.context)?);
+                offline.push(client.go_offline(&mut self.context));
             }
         }
         if offline.is_empty() {
             return Ok(());
         }
-        self.settle(Behavior::Quiescing, Client::is_settled)?;
+        self.settle(Behavior::Quiescing, Script::is_settled)?;
         let first = PublishId(self.context.history.published.len());
         for number in 0..8 {
-            self.clients[1].publish_to(format!("work/{number}"), &mut self.context)?;
+            self.clients[1].publish_to(format!("work/{number}"), &mut self.context);
         }
-        self.settle(Behavior::Quiescing, Client::is_settled)?;
-        self.clients.iter_mut().for_each(Client::allow_reconnect);
-        self.settle(Behavior::Quiescing, Client::is_settled)?;
+        self.settle(Behavior::Quiescing, Script::is_settled)?;
+        self.clients.iter_mut().for_each(Script::allow_reconnect);
+        self.settle(Behavior::Quiescing, Script::is_settled)?;
         self.advance_time(Duration::from_secs(4), Behavior::Quiescing)?;
         for session in &self.context.history.sessions {
             let is_late = |one: &&Delivery| {
@@ -113,10 +111,12 @@ impl World {
     /// Checks the retained messages with a new subscriber.
     pub(super) fn probe_retained(&mut self) -> Checked {
         let number = ClientNumber(self.clients.len());
-        let probe = Client::new(number, Kind::Observer, &mut self.context);
+        let probe = Script::new(number, Kind::Observer, &mut self.context);
         self.clients.push(probe);
-        self.settle(Behavior::Quiescing, Client::is_settled)?;
-        crate::property::check_retained(&self.context)
+        self.settle(Behavior::Quiescing, Script::is_settled)?;
+        let history = &self.context.history;
+        let probe = history.sessions.last().expect("the probe has connected");
+        crate::property::check_retained(history, probe)
     }
 
     /// Shuts down gracefully, and checks that no connection remains.
@@ -128,7 +128,7 @@ impl World {
         }
         for _ in 0..ROUNDS_MAX {
             self.round(ROUND, Behavior::Quiescing)?;
-            let are_gone = self.clients.iter().all(Client::is_gone);
+            let are_gone = self.clients.iter().all(Script::is_gone);
             if are_gone && self.drivers.iter().all(Driver::has_stopped) {
                 break;
             }
@@ -150,7 +150,7 @@ impl World {
 
     /// Ends all sessions and checks for leaks.
     pub(super) fn end_all_sessions(&mut self) -> Checked {
-        self.settle(Behavior::Leaving, Client::has_left)?;
+        self.settle(Behavior::Leaving, Script::has_left)?;
         self.advance_time(Duration::from_secs(1), Behavior::Leaving)?;
         for (index, (_, gauges)) in self.reports()?.into_iter().enumerate() {
             let left = gauges.connections
@@ -168,7 +168,7 @@ impl World {
     }
 
     /// Runs until the system is quiescent and every client `is_done`.
-    fn settle(&mut self, behavior: Behavior, is_done: fn(&Client) -> bool) -> Checked {
+    fn settle(&mut self, behavior: Behavior, is_done: fn(&Script) -> bool) -> Checked {
         let mut idle_rounds = 0;
         let idle_rounds_min = 3 + 2 * self.context.plan.pipe_delay.as_micros() / ROUND.as_micros();
         for _ in 0..ROUNDS_MAX {
@@ -195,7 +195,7 @@ impl World {
             .clients
             .iter()
             .filter(|client| !client.has_no_work())
-            .map(Client::state)
+            .map(Script::state)
             .collect();
         let drivers: Vec<String> = self.drivers.iter().map(Driver::state).collect();
         Err(Violation::new(

@@ -8,15 +8,16 @@ use std::collections::BTreeMap;
 
 use wire_message::{Instant, Qos};
 
+use crate::history::PublishId;
 use crate::replicated::context::CLOCK_SKEW_MS;
 use crate::violation::{Violation, ensure};
 
 /// The messages for one subscriber.
 #[derive(Default)]
 pub(super) struct Order {
-    messages: BTreeMap<usize, Sent>,
+    messages: BTreeMap<PublishId, Sent>,
     /// The last one to be sent among those that have arrived.
-    newest: BTreeMap<Qos, usize>,
+    newest: BTreeMap<Qos, PublishId>,
     is_unreachable: bool,
 }
 
@@ -36,7 +37,7 @@ impl Order {
     }
 
     /// Records a message that another node has got.
-    pub(super) fn note_sent(&mut self, message: usize, qos: Qos, at: Instant) {
+    pub(super) fn note_sent(&mut self, message: PublishId, qos: Qos, at: Instant) {
         let sent = Sent {
             qos,
             at,
@@ -47,7 +48,7 @@ impl Order {
         }
     }
 
-    pub(super) fn note_acknowledged(&mut self, message: usize, now: Instant) {
+    pub(super) fn note_acknowledged(&mut self, message: PublishId, now: Instant) {
         if let Some(sent) = self.messages.get_mut(&message) {
             sent.acknowledged_at = Some(now);
         }
@@ -57,7 +58,7 @@ impl Order {
     pub(super) fn check_delivery(
         &mut self,
         machine: usize,
-        message: usize,
+        message: PublishId,
     ) -> Result<bool, Violation> {
         let Some(sent) = self.messages.get(&message) else {
             return Ok(false);
@@ -69,7 +70,7 @@ impl Order {
         ensure(
             !sent.acknowledged_at.is_some_and(is_overtaken),
             "ordered",
-            || format!("machine {} got l{newest} before l{message}", machine + 1),
+            || format!("machine {} got {newest} before {message}", machine + 1),
         )?;
         Ok(true)
     }

@@ -2,58 +2,47 @@
 
 use std::collections::BTreeMap;
 
-use super::{Kind, Message, Oracle};
+use super::Oracle;
+use crate::history::{History, PublishId, Published};
 use crate::replicated::context::Context;
 use crate::violation::{Checked, Violation, ensure};
 
-impl Message {
-    /// The rule's wildcard does not match a topic with `$`.
-    fn has_output(&self) -> bool {
-        self.is_acknowledged && !self.topic.starts_with('$')
-    }
-
-    /// Whether rules see it before it is acknowledged, unlike a will or a delayed message.
-    const fn is_tapped_on_arrival(&self) -> bool {
-        matches!(self.kind, Kind::Qos1 | Kind::Qos2(_))
-    }
+/// The rule's wildcard does not match a topic with `$`.
+fn has_output(message: &Published) -> bool {
+    message.acknowledged.is_some() && !message.topic.starts_with('$')
 }
 
 impl Oracle {
-    pub(in crate::replicated) fn reached_target(&mut self, message: usize) {
+    pub(in crate::replicated) fn reached_target(&mut self, id: PublishId) {
         let position = self.at_target.len();
-        self.at_target.entry(message).or_insert(position);
+        self.at_target.entry(id).or_insert(position);
     }
 
-    pub(super) fn check_output_copies(&self, number: usize, context: &Context) -> Checked {
-        let message = &self.messages[number];
-        let is_due = context.has_rule && message.has_output() && message.is_tapped_on_arrival();
+    /// Rules see a delayed message only when it is due.
+    pub(super) fn check_output_copies(&self, id: PublishId, context: &Context) -> Checked {
+        let message = context.history.message(id);
+        let is_due = context.has_rule && has_output(message) && message.delay_s.is_none();
         ensure(
-            !is_due || self.logs.output_copies(number) >= 2,
+            !is_due || self.logs.output_copies(id) >= 2,
             "buffered",
-            || format!("m{number} was acknowledged before its output was on two disks"),
+            || format!("{id} was acknowledged before its output was on two disks"),
         )
     }
 
-    pub(in crate::replicated) fn check_target(&self) -> Checked {
+    pub(in crate::replicated) fn check_target(&self, history: &History) -> Checked {
         let mut latest = BTreeMap::new();
-        for (number, message) in self
-            .messages
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| it.has_output())
-        {
-            let Some(position) = self.at_target.get(&number) else {
+        for (id, message) in history.messages().filter(|(_, it)| has_output(it)) {
+            let Some(position) = self.at_target.get(&id) else {
                 return Err(Violation::new(
                     "buffered",
-                    format!("the target misses m{number}"),
+                    format!("the target misses {id}"),
                 ));
             };
-            if message.is_tapped_on_arrival()
-                && let Some((before, earlier)) =
-                    latest.insert(message.publisher, (position, number))
+            if message.delay_s.is_none()
+                && let Some((before, earlier)) = latest.insert(message.publisher, (position, id))
             {
                 ensure(before < position, "buffered", || {
-                    format!("the target got m{number} before m{earlier}")
+                    format!("the target got {id} before {earlier}")
                 })?;
             }
         }

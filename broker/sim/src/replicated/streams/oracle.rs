@@ -7,6 +7,7 @@ use store_model::{Answer, Family, Read, Reader, WallClock, stream_name};
 use wire_message::{Instant, Qos};
 
 use super::TOPICS;
+use crate::history::{ClientNumber, PublishId};
 use crate::violation::{Checked, ensure};
 
 /// The retention of the stream `short`.
@@ -14,8 +15,8 @@ pub(super) const SHORT_MESSAGES: u64 = 3;
 
 #[derive(Default)]
 pub(super) struct StreamOracle {
-    /// The publisher and QoS of each message. Its number selects its topic.
-    pub(super) published: Vec<(usize, Qos)>,
+    /// The messages, with publisher and QoS. A message's position here is its number, which selects its topic.
+    pub(super) published: Vec<(PublishId, ClientNumber, Qos)>,
     pub(super) acknowledged: BTreeSet<usize>,
     /// By stream and offset: the message, and when it was first delivered.
     seen: BTreeMap<(&'static str, u64), (usize, Instant)>,
@@ -29,6 +30,11 @@ pub(super) const fn is_poison(message: usize) -> bool {
 }
 
 impl StreamOracle {
+    pub(super) fn number(&self, id: PublishId) -> usize {
+        let found = self.published.binary_search_by_key(&id, |it| it.0);
+        found.expect("no other message has the topic of a stream")
+    }
+
     /// The offsets and messages that were delivered from a stream.
     pub(super) fn log(&self, name: &'static str) -> impl Iterator<Item = (u64, usize)> {
         self.seen
@@ -47,7 +53,7 @@ impl StreamOracle {
         ensure(known == message, "stream", || {
             format!("{name} has s{known} and s{message} at {offset}")
         })?;
-        let may_repeat = name == "dead" || self.published[message].1 == Qos::AtLeastOnce;
+        let may_repeat = name == "dead" || self.published[message].2 == Qos::AtLeastOnce;
         ensure(
             may_repeat || self.log(name).filter(|it| it.1 == message).count() == 1,
             "stream",
@@ -84,7 +90,7 @@ impl StreamOracle {
         let mut latest = BTreeMap::new();
         for message in &self.acknowledged {
             let first = self.log(name).find(|it| it.1 == *message);
-            let before = latest.insert(self.published[*message], first).flatten();
+            let before = latest.insert(self.published[*message].1, first).flatten();
             ensure(first > before, "stream", || {
                 format!("s{message} is lost or out of order: {first:?} after {before:?}")
             })?;

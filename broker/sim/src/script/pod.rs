@@ -2,12 +2,10 @@
 
 use wire_mqtt::ReasonCode;
 
-use super::connect::request_violation;
-use super::{Client, Kind};
+use super::{Kind, Script};
 use crate::context::SimContext;
 use crate::defect::Defect;
-use crate::history::{ClientNumber, Subscription};
-use crate::violation::Checked;
+use crate::history::{ClientNumber, Ending, SessionId};
 
 /// The life of a pod, in steps of the run.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +30,7 @@ impl Pod {
     }
 }
 
-impl Client {
+impl Script {
     /// The pod at `position`. It mostly overlaps with its predecessor, but may follow a gap. The last one stays.
     pub(crate) fn pod(number: ClientNumber, position: usize, context: &mut SimContext) -> Self {
         let (pods, rng) = (context.plan.pods, &mut context.rng);
@@ -58,48 +56,45 @@ impl Client {
         }
     }
 
-    pub(super) fn act_as_pod(&mut self, pod: Pod, context: &mut SimContext) -> Checked {
+    pub(super) fn act_as_pod(&mut self, pod: Pod, context: &mut SimContext) {
         if context.step < pod.exits_at {
             return self.subscribe_once(context);
         }
-        let (Some(transport), Some(session)) = (&self.transport, self.session_state.session) else {
-            return Ok(());
+        let (Some(transport), Some(session)) = (&self.client.connection, self.client.session)
+        else {
+            return;
         };
-        let (is_busy, is_waiting) = (!transport.due.is_empty(), !transport.requests.is_empty());
-        if pod.is_polite && self.is_connected() {
-            let mut subscriptions = context.history.session(session).subscriptions.iter();
-            if subscriptions.any(Subscription::is_current) {
+        let (is_busy, is_waiting) = (!transport.due.is_empty(), transport.has_request());
+        if pod.is_polite && self.client.is_connected() {
+            if self.subscriptions(context).next().is_some() {
                 return self.unsubscribe(context);
             } else if is_waiting {
-                return Ok(());
+                return;
             }
-            self.inject_settling(context)?;
-            self.send_disconnect(false, ReasonCode::Success, context)?;
+            self.inject_settling(session, context);
+            self.send_disconnect(false, ReasonCode::Success, context);
         } else {
-            self.cut(context);
+            self.close(Ending::Cut, context);
         }
         context.stats.busy_exits += u64::from(is_busy);
         context.history.session(session).is_abandoned = true;
-        self.session_state.unreleased.clear();
+        self.client.unreleased.clear();
         self.pod = Some(Pod {
             has_exited: true,
             ..pod
         });
-        Ok(())
     }
 
     /// Injects [`Defect::UnsubscribeSettles`], by acknowledgements that the history lacks.
-    fn inject_settling(&mut self, context: &mut SimContext) -> Checked {
-        if let Some(transport) = &mut self.transport
-            && context.injects(Defect::UnsubscribeSettles, 1_000)
-        {
-            for (id, _) in transport.due.drain(..) {
+    fn inject_settling(&mut self, session: SessionId, context: &mut SimContext) {
+        if context.injects(Defect::UnsubscribeSettles, 1_000) {
+            let recorded = context.history.session(session).deliveries.clone();
+            while let Some(id) = self.client.next_due() {
                 context.stats.defects_injected += 1;
-                self.protocol
-                    .acknowledge(id, ReasonCode::Success, context.now, &mut transport.unsent)
-                    .map_err(request_violation)?;
+                self.client
+                    .acknowledge(id, ReasonCode::Success, &mut context.recorder());
             }
+            context.history.session(session).deliveries = recorded;
         }
-        Ok(())
     }
 }

@@ -5,8 +5,7 @@ use core::time::Duration;
 use wire_message::Instant;
 use wire_mqtt::ReasonCode;
 
-use super::Client;
-use super::connect::ConnectOptions;
+use super::Script;
 use crate::context::SimContext;
 use crate::links::LinkId;
 use crate::violation::{Checked, ensure};
@@ -14,18 +13,17 @@ use crate::violation::{Checked, ensure};
 /// Time allowed for the removal of an expired session.
 const EXPIRY_GRACE: Duration = Duration::from_secs(3);
 
-impl Client {
+impl Script {
     /// Whether a session with a short expiry interval has certainly expired.
     pub(super) fn has_expired(&self, expiry_s: u32, context: &SimContext) -> bool {
         let lifetime = Duration::from_secs(u64::from(expiry_s)) + EXPIRY_GRACE;
         let connections = &context.history.connections;
-        let is_own = |number: &usize| connections[*number].client == Some(self.number);
+        let is_own = |number: &usize| connections[*number].client == Some(self.client.number);
         let is_long_ago = |at: Instant| {
             let from = at.max(context.process.started);
             context.now.since(from) > lifetime
         };
-        // Skip the current connection, which is already in the history.
-        let mut earlier = (0..connections.len() - 1).filter(is_own);
+        let mut earlier = (0..connections.len()).filter(is_own);
         earlier.all(|number| {
             context.links[LinkId(number)]
                 .detached_at
@@ -37,11 +35,11 @@ impl Client {
     pub(super) fn must_have_survived(
         &self,
         link: LinkId,
-        options: &ConnectOptions,
+        clean_start: bool,
         context: &SimContext,
     ) -> bool {
         let history = &context.history;
-        let own = |number: &usize| history.connections[*number].client == Some(self.number);
+        let own = |number: &usize| history.connections[*number].client == Some(self.client.number);
         let Some(number) = (0..link.0).rev().find(own) else {
             return false;
         };
@@ -50,17 +48,14 @@ impl Client {
         let was_in_use = last.process + 1 == history.process()
             && last.connected.is_some()
             && context.links[LinkId(number)].detached_at == ended;
-        let lifetime = Duration::from_secs(u64::from(self.session_state.expiry_s));
-        was_in_use && !options.clean_start && context.now.since(context.process.started) < lifetime
+        let lifetime = Duration::from_secs(u64::from(self.expiry_s));
+        was_in_use && !clean_start && context.now.since(context.process.started) < lifetime
     }
 
     /// Whether the session began in an earlier process.
     pub(super) fn has_restarted(&self, context: &SimContext) -> bool {
         let history = &context.history;
-        let begun = self
-            .session_state
-            .session
-            .map(|id| history.sessions[id.0].begun);
+        let begun = self.client.session.map(|id| history.sessions[id.0].begun);
         let start = history.restarts.last().map(|restart| restart.seq);
         begun.zip(start).is_some_and(|(begun, start)| begun < start)
     }
@@ -69,10 +64,10 @@ impl Client {
     /// follows.
     pub(super) fn forget_retained(&mut self, context: &SimContext) {
         let process = context.history.process();
-        if process > self.session_state.process {
-            self.session_state.process = process;
-            for packet_id in core::mem::take(&mut self.session_state.retained) {
-                self.session_state.unreleased.remove(&packet_id);
+        if process > self.process {
+            self.process = process;
+            for packet_id in core::mem::take(&mut self.retained) {
+                self.client.unreleased.remove(&packet_id);
             }
         }
     }
@@ -91,7 +86,7 @@ impl Client {
         let is_justified =
             is_disk && context.may_disk_fail() || is_busy && context.may_be_overloaded();
         ensure(is_justified, "isolation", || {
-            format!("{} was refused: {reason:?}", self.id)
+            format!("{} was refused: {reason:?}", self.client.id)
         })
     }
 }
