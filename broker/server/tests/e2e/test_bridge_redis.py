@@ -101,6 +101,7 @@ def test_an_action_writes_to_all_nodes_of_a_cluster(servers, start):
     assert sum(sizes) == 20 and all(sizes)
 
 
+@pytest.mark.variant
 def test_a_cluster_node_that_is_down_delays_only_its_clients(servers, start):
     nodes = cluster(servers)
     # Without a majority of the masters, the other node would stop too.

@@ -135,7 +135,7 @@ def run(broker, seed, qos, pairs, count):
     return subscribers
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.variant)])
 @pytest.mark.parametrize("qos", [1, 2])
 def test_broken_connections(broker, qos, seed):
     for subscriber in run(broker, seed, qos, 4, 300):

@@ -52,7 +52,7 @@ def reach(publisher, subscriber, topic, qos=1):
 
 
 @pytest.mark.stable_cluster
-@pytest.mark.parametrize("qos", [0, 1, 2])
+@pytest.mark.parametrize("qos", [0, pytest.param(1, marks=pytest.mark.variant), 2])
 def test_everybody_reaches_everybody(nodes, qos):
     receivers = [broker.client(f"r{number}") for number, broker in enumerate(nodes)]
     publishers = [broker.client(f"p{number}") for number, broker in enumerate(nodes)]
@@ -182,6 +182,7 @@ def publish_until_the_end(client, topic):
         return number, unknown, known
 
 
+@pytest.mark.variant
 def test_a_node_that_stops_leaves_no_message_half_done(start, tmp_path, idle):
     """Its client completes each QoS 2 publish on another node, and each arrives once."""
     near, _, leaving = nodes = form(start, tmp_path, idle)
@@ -346,6 +347,7 @@ def retained(broker, name):
     return {message.topic: message.payload for message in messages}
 
 
+@pytest.mark.variant
 @pytest.mark.stable_cluster
 def test_retained_messages_are_on_every_node(nodes):
     """Published, replaced and removed anywhere."""

@@ -107,6 +107,7 @@ def test_who_is_banned_on_one_node_is_gone_from_all(nodes):
         until(lambda: connack(broker, **EVE) == 0, "the ban is over", pause=0.1)
 
 
+@pytest.mark.variant
 @pytest.mark.stable_cluster
 def test_a_right_that_is_taken_away_ends_on_every_node(nodes):
     names = ["deleted", "demoted", "ended", "imported", "spared"]

@@ -11,7 +11,7 @@ from broker import until
 from links import loadgen, private_network
 from reservations import free_port
 
-pytestmark = [pytest.mark.skein, pytest.mark.management]
+pytestmark = [pytest.mark.skein, pytest.mark.management, pytest.mark.variant]
 
 HANG_S = 120
 DAY_S = 86_400
@@ -108,7 +108,6 @@ def test_messages_that_do_not_reach_another_part_are_lost(start, part):
     finish(second, 0)
 
 
-@pytest.mark.variant
 def test_retained_messages_are_cleared_after_the_subscribers_of_all_parts_have_left(start, part):
     load = f"retained --messages 20 --subscribers 3 --qos 1 -h 127.0.0.1:{start(BUSY_MACHINE).port}"
     first, *_ = [part(f"{index}/3", load) for index in range(3)]
@@ -116,7 +115,6 @@ def test_retained_messages_are_cleared_after_the_subscribers_of_all_parts_have_l
     assert [stages[name]["connections"]["closed"] for name in ("leave", "clear")] == [3, 0]
 
 
-@pytest.mark.variant
 def test_a_warning_names_the_part_that_cannot_reach_the_broker(start, part):
     ports = [start(BUSY_MACHINE).port, free_port()]
     first, _ = [part(f"{index}/2", f"idle -c 2 --hold 0s -h 127.0.0.1:{it}") for index, it in enumerate(ports)]
@@ -124,7 +122,6 @@ def test_a_warning_names_the_part_that_cannot_reach_the_broker(start, part):
     assert any(it.startswith("part 1: ") and "refused" in it for it in warnings), warnings
 
 
-@pytest.mark.variant
 def test_the_parts_stay_for_all_runs_of_a_search(start, part):
     # Persistent sessions are deleted by a run before the step, and by one after it.
     load = f"search {FAN_OUT} -h 127.0.0.1:{start(BUSY_MACHINE).port} --clean-start false --session-expiry 60"
@@ -148,7 +145,6 @@ def test_a_part_that_dies_ends_the_others(start, part, victim, message):
     assert message in finish(parts[0], 1).splitlines()[-1]
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     "others, message",
     [
@@ -169,7 +165,6 @@ def test_all_parts_report_a_wrong_start_and_ignore_a_health_check(part, port, ot
         assert message in finish(process, 1)
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("place, message", [("0/2", "part 1 did not join"), ("1/2", "Connection refused")])
 def test_a_part_does_not_wait_forever(part, place, message):
     assert message in finish(part(place, f"p2p -h 127.0.0.1:{free_port()} --join-timeout 100ms"), 1)

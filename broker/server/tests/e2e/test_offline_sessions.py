@@ -195,6 +195,7 @@ def test_imports_reach_their_leaders_and_survive_a_lost_node(start, tmp_path, id
         assert replicated.collect(nodes[1], name, 3) == ["a", "b", "c"]
 
 
+@pytest.mark.variant
 @pytest.mark.cluster
 def test_imports_wait_for_their_leaders(start: Callable[..., Broker], tmp_path: Path, idle: Broker) -> None:
     nodes = replicated.form(start, tmp_path, idle, {"cluster.session_wait": "25s"})

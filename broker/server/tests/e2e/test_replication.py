@@ -176,6 +176,7 @@ class Load:
         until(lambda: expected <= set(received), "the group has every acknowledged message", 20, 0.1)
 
 
+@pytest.mark.variant
 def test_sessions_survive_the_loss_of_a_node_with_its_data(nodes):
     controller = group(nodes[0])["leader"]
     victim = next(node for node in nodes if node.settings["node.name"] == controller)

@@ -155,6 +155,7 @@ def test_the_last_copy_is_salvaged_and_its_damaged_table_is_kept(start, tmp_path
     assert any(node.folder.glob("data/imports.damaged/*/*/CURRENT"))
 
 
+@pytest.mark.variant
 def test_the_last_copy_takes_no_publish_until_its_sessions_are_back(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle, SMALL | {"cluster.replicas": 1})
     # They make the import long enough to publish during it.
@@ -191,6 +192,7 @@ def test_the_last_copy_takes_no_publish_until_its_sessions_are_back(start, tmp_p
         assert received >= set(expected), device
 
 
+@pytest.mark.variant
 def test_a_damaged_node_of_a_pair_waits_for_the_intact_one(start, tmp_path, idle):
     damaged, intact = nodes = form(start, tmp_path, idle, SMALL | {"cluster.recover_after": "1s"}, shards=(1, 2))
     fill_and_kill(nodes, nodes)
@@ -206,6 +208,7 @@ def test_a_damaged_node_of_a_pair_waits_for_the_intact_one(start, tmp_path, idle
         assert collect(damaged, device, EACH) == payloads(device)
 
 
+@pytest.mark.variant
 def test_a_returning_node_keeps_its_copy_although_the_recovery_was_lossless(start, tmp_path, idle):
     survivor, other = nodes = form(start, tmp_path, idle, SMALL | {"cluster.recover_after": "1s"}, shards=(1, 2))
     fill_and_kill(nodes, nodes)
@@ -247,7 +250,14 @@ def repair_offline(node):
     (node.folder / "repaired").rename(node.folder / "data")
 
 
-@pytest.mark.parametrize(("files", "is_offline"), [("*.sst", False), ("MANIFEST-*", False), ("MANIFEST-*", True)])
+@pytest.mark.parametrize(
+    ("files", "is_offline"),
+    [
+        pytest.param("*.sst", False, marks=pytest.mark.variant),
+        pytest.param("MANIFEST-*", False, marks=pytest.mark.variant),
+        ("MANIFEST-*", True),
+    ],
+)
 def test_a_repair_beside_intact_peers_brings_nothing_back(start, tmp_path, idle, files, is_offline):
     nodes = form(start, tmp_path, idle, SMALL)
     node, (delivered, ended, *queued) = nodes[2], DEVICES
@@ -294,7 +304,9 @@ def test_a_node_gets_its_id_its_map_and_its_bans_back(start, tmp_path, idle):
     wait_until_replicated(nodes)
 
 
-@pytest.mark.parametrize("shards", [(1, 2, 1), (2,)], ids=["replicated", "last_copy"])
+@pytest.mark.parametrize(
+    "shards", [pytest.param((1, 2, 1), marks=pytest.mark.variant), (2,)], ids=["replicated", "last_copy"]
+)
 def test_a_changed_map_id_neither_loses_nor_repeats_messages(start, tmp_path, idle, shards):
     nodes = form(start, tmp_path, idle, SMALL, shards=shards)
     node = nodes[-1]

@@ -49,7 +49,7 @@ def wait_for_imports(nodes):
     until(lambda: not any(any(node.folder.glob("data/imports/*")) for node in nodes), "all is imported", 40, 0.1)
 
 
-@pytest.mark.parametrize("is_graceful", [False, True])
+@pytest.mark.parametrize("is_graceful", [False, pytest.param(True, marks=pytest.mark.variant)])
 def test_one_of_two_nodes_continues_and_the_other_returns_without_repeating_anything(
     start, tmp_path, idle, is_graceful
 ):

@@ -223,7 +223,7 @@ def test_in_a_cluster_commands_outlive_the_node_of_their_device(start, tmp_path,
 
 
 @pytest.mark.cluster
-@pytest.mark.parametrize("loses_device", [False, True])
+@pytest.mark.parametrize("loses_device", [pytest.param(False, marks=pytest.mark.variant), True])
 def test_commands_wait_for_the_leaders_of_their_session_and_device(
     start: Callable[..., Broker], tmp_path: Path, idle: Broker, loses_device: bool
 ) -> None:
@@ -241,6 +241,7 @@ def test_commands_wait_for_the_leaders_of_their_session_and_device(
     assert ok(asked, "GET", "/clients/d")["mqueue_len"] == len(payloads)
 
 
+@pytest.mark.variant
 @pytest.mark.cluster
 def test_commands_are_found_during_a_failover(start: Callable[..., Broker], tmp_path: Path, idle: Broker) -> None:
     # A request that waited for this long would time out.

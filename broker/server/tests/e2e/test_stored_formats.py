@@ -115,7 +115,7 @@ def standalone(settings, folder):
 
 @pytest.mark.cluster
 @pytest.mark.parametrize(
-    "version", [*(pytest.param(it, marks=pytest.mark.variant) for it in RELEASES[:2]), *RELEASES[2:]]
+    "version", [*(pytest.param(it, marks=pytest.mark.variant) for it in RELEASES[:-2]), *RELEASES[-2:]]
 )
 def test_the_directories_of_a_killed_cluster_open_under_their_partition_map(start, tmp_path, target, version):
     target.start()
@@ -150,7 +150,10 @@ def append_unapplied_update(folder):
 
 
 @pytest.mark.cluster
-@pytest.mark.parametrize("version", ["0.3.0", "0.4.0", "0.6.0"])
+@pytest.mark.parametrize(
+    "version",
+    ["0.3.0", pytest.param("0.4.0", marks=pytest.mark.variant), "0.6.0"],
+)
 def test_a_majority_raises_an_old_level_and_a_dead_node_returns_later(start, tmp_path, target, version):
     target.start()
     settings = [it | SMALL for it in old_cluster.unpack(version, tmp_path, target.url)]
