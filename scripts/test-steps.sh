@@ -26,7 +26,7 @@ scripts() {
     # Python that ruff checks and that is not a test.
     local sources
     mapfile -t sources < <("$PYTHON" -m ruff check --no-cache --show-files | sed "s|^$ROOT/||" | grep -vE '(^|/)tests/')
-    "$PYTHON" -m mypy --strict --cache-dir /dev/null "${sources[@]}"
+    "$PYTHON" -m mypy --strict --cache-dir "$CARGO_TARGET_DIR/mypy" "${sources[@]}"
     parallel_pytest --disable-plugin-autoload -p xdist -p no:cacheprovider scripts/tests
 }
 
@@ -230,7 +230,7 @@ has_memory_filesystem() {
 # $E2E/pytest.ini describes the markers.
 pytest() {
     NODE_PATH=$TOOLS/javascript/node_modules PATH=$TOOLS/python/bin:$PATH WASM_TOOLCHAIN=$TOOLS/rust-wasm/bin \
-        "$PYTHON" -m pytest -ra --durations 10 "$@"
+        "$PYTHON" -m pytest -ra --durations 25 "$@"
 }
 
 parallel_pytest() {

@@ -3,6 +3,7 @@
 pytest.ini describes the markers. This plugin adds those that a test gets by default.
 """
 
+import os
 from collections.abc import Callable, Generator
 from fnmatch import fnmatchcase
 from itertools import chain
@@ -127,13 +128,15 @@ def mark_repeated_parameters(items: list[pytest.Item]) -> None:
 def assign_groups(items: list[pytest.Item]) -> None:
     """Deals the cluster tests to one worker per cluster slot, so that no worker waits for a slot.
 
-    They take longest, so they come first. Tests that share a module-scoped fixture stay on one worker.
+    They take longest, so they come first. If every worker can have a slot, whichever is free takes the next test.
+    Tests that share a module-scoped fixture stay on one worker.
     """
+    has_slot_each = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")) <= CLUSTERS_MAX
     items.sort(key=lambda item: not item.get_closest_marker("cluster"))
     slots: dict[str, int] = {}
     for item in items:
         shares_fixture = any(it[-1].scope == "module" for it in item._fixtureinfo.name2fixturedefs.values())
-        if item.get_closest_marker("cluster"):
+        if item.get_closest_marker("cluster") and not has_slot_each:
             slot = slots.setdefault(item.path.name if shares_fixture else item.nodeid, len(slots) % CLUSTERS_MAX)
             item.add_marker(pytest.mark.xdist_group(f"cluster-{slot}"))
         elif shares_fixture:
