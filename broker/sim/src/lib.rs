@@ -3,7 +3,7 @@
 //! The engines are real; the clock, transports, rings, drivers and clients are simulated.
 //! Scheduling, delays, sizes and faults derive from one seed, so a run is reproducible. After the
 //! fault phase all clients reconnect and the system quiesces. The oracle then checks the history
-//! against the properties, one per file in `property`.
+//! against the properties, one per file in `property`. The clients are one `client`, which a `script` drives.
 //!
 //! Most runs have a store, which survives process kills and power losses.
 //!

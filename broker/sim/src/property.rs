@@ -1,6 +1,6 @@
 //! The properties of a history, one per file.
 //!
-//! Standalone and cluster runs share [`check_deliveries`], [`check_received`] and [`check_retained`]. The others need the pipes, rings and
+//! Standalone and cluster runs share [`check_deliveries`], [`check_order`], [`check_received`] and [`check_retained`]. The others need the pipes, rings and
 //! counters of a standalone run; `replicated/oracle` has those that need the logs and maps of a cluster.
 //!
 //! Only the settings, the injected faults and what clients saw can excuse anything. Where they excuse a loss, the broker must also
@@ -30,6 +30,7 @@ use shard_engine::Counters;
 pub(crate) use self::acknowledged::{check_received, missing};
 pub(crate) use self::balance::check_reasons;
 pub(crate) use self::entries::check as check_entries;
+pub(crate) use self::ordered::check as check_order;
 pub(crate) use self::retained::check as check_retained;
 pub(crate) use self::rule_outputs::check as check_rule_outputs;
 pub(crate) use self::shared::check as check_groups;
@@ -54,7 +55,6 @@ pub(crate) struct Excuses {
 /// Checks that no delivery so far is wrong. That holds at any moment of a run.
 pub(crate) fn check_deliveries(history: &History, excuses: Excuses) -> Checked {
     duplicates::check(history, excuses)?;
-    ordered::check(history, excuses)?;
     unsolicited::check(history)?;
     delayed::check(history, excuses.clock_error)?;
     wills::check(history)?;
@@ -83,6 +83,7 @@ pub(crate) fn check(context: &mut SimContext, counters: &Counters) -> Result<u64
     delivered::check(history, plan, counters)?;
     let (required, missed) = acknowledged::check(history, excuses)?;
     check_deliveries(history, excuses)?;
+    check_order(history, excuses)?;
     wills::check_observer(context, counters)?;
     wills::check_open(history)?;
     entries::check(history, context)?;

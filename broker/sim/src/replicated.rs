@@ -8,22 +8,20 @@
 //! them replicants; the others have three to five core nodes.
 //!
 //! [`run_permanent_fault`] has one fault that does not heal instead, beside random moves and delays.
-//! [`run_last_copies`] damages every copy, so that the partitions return only through the import. It has clients of its own.
+//! [`run_last_copies`] damages every copy, so that the partitions return only through the import. It has a workload of its own.
 //!
 //! A *stored* client or subscription has a persistent session; a *clean* one does not. A *probe* is a message that is
 //! published after the faults, to check that service has returned.
 //!
+//! Each workload is a script of the one client, so the properties of `crate::property` hold for all of them. A cluster adds these:
+//!
 //! | Property | Meaning |
 //! | --- | --- |
-//! | `acknowledged` | An acknowledged message reaches each stored subscription that was in force. |
-//! | `ordered` | Those messages first arrive in their publisher's order, but QoS 2 may overtake QoS 1. |
-//! | `void` | In runs with commands: what a failed node has not acknowledged never follows a later publish of the same client. |
-//! | `wills` | A due will reaches each stored subscription that was in force before its connection ended, and a withdrawn one reaches none. |
+//! | `void` | In runs with senders: what a failed node has not acknowledged never follows a later publish of the same client. |
 //! | `shared` | An acknowledged message reaches one of the two stored members of a shared subscription. |
 //! | `once_per_group` | The members of a shared subscription together get a QoS 2 message once. |
 //! | `redispatched` | What a member has not acknowledged when it ends its session, unsubscribes or is killed reaches its group. |
-//! | `delayed` | An acknowledged delayed message reaches each stored subscription that was in force, and not early. |
-//! | `retained` | A retained message, or a later value, is on two disks when it is acknowledged, and in the end on all, where a new subscriber gets it. |
+//! | `retained` | A retained message, or a later value, is on two disks when it is acknowledged, and in the end on all. |
 //! | `buffered` | In runs with a rule: its output for an acknowledged message is on two disks, reaches the target in order, and is counted once. |
 //! | `stream` | In runs with streams: an acknowledged message is stored in order, with QoS 2 once, and an offset never changes its message. |
 //! | `reader` | A reader gets each offset once and in order, or is told exactly what retention has removed. |
@@ -37,12 +35,10 @@
 //! | `liveness` | Service returns, with one connection per client ID, and the outboxes drain. |
 //! | `progress` | Under a permanent fault: a device of each partition, on a healthy node, completes a round trip every six failover timeouts. |
 //! | `exclusion` | A node is failed only during or soon after an injected fault. Under a permanent fault: no healthy node is failed, nor any if all are equally slow, and a wrong clock is never admitted. A replicant may be failed briefly beside a node with lossy paths. |
-//! | `presence` | A device that is gone gets its will, also with a clean session on a lost node. One that returns in time or has sent DISCONNECT gets none. In the end, the retained status of a connected device is not its will. |
+//! | `presence` | No device is evicted from a healthy node. In the end, the retained status of a connected device is not its will. |
 //! | `balance` | No node discards a message for a reason that the scenario rules out. |
 //! | `balanced` | In a quarter of the runs, which are extended for this check: the balancer evens out the map. |
 //! | `latency` | In runs with clean traffic: a message between clean sessions on healthy nodes arrives within 400 ms, also during a failover. Exempt: what a node holds after its own long pause. |
-//! | `once` | A clean session gets no duplicate of a message that was sent once. |
-//! | `exactly_once` | No session gets a QoS 2 message or a will twice. |
 
 mod action;
 mod backlog;

@@ -41,7 +41,7 @@ defects! {
     a_publish_before_the_sessions_are_back_is_detected: ImportsNotAwaited by "acknowledged" "misses",
     an_import_beside_intact_peers_is_detected: IntactPartitionsImported by "returned" "again",
     a_pause_between_clean_sessions_is_detected: LinksBlocked by "latency" "is late",
-    a_repeated_qos2_message_is_detected: ProducersLost by "exactly_once" "twice: Qos2",
+    a_repeated_qos2_message_is_detected: ProducersLost by "duplicates" "with ExactlyOnce",
     a_lost_message_of_a_queue_is_detected: QueueBacklogLost by "queue" "neither settled",
     a_discard_that_nobody_asked_for_is_detected: QueueLimited by "balance" "QueueLimit",
     a_missing_retained_copy_is_detected: RetainedCopyLost by "retained" "without two copies",
@@ -53,7 +53,7 @@ defects! {
     a_gap_in_a_stream_is_detected: StreamRecordLost by "reader" "in place of",
     a_lost_subscription_is_detected: SubscriptionsLost by "copies" "without two copies",
     a_late_publish_of_a_failed_node_is_detected: VoidPublishRepeated by "void" "arrives after",
-    the_will_of_a_returning_device_is_detected: WillGraceIgnored by "presence" "returned in time",
+    the_will_of_a_returning_device_is_detected: WillGraceIgnored by "wills" "returned in time",
     a_lost_will_is_detected: WillLost by "wills" "misses",
-    a_will_that_is_lost_with_its_node_is_detected: WillUpdatesLost by "presence" "is missing",
+    a_will_that_is_lost_with_its_node_is_detected: WillUpdatesLost by "wills" "on $device/will",
 }

@@ -68,18 +68,15 @@ impl Client {
             self.record(packet, &mut events, to)?;
         }
         for event in &events {
-            match event {
-                Event::Delivered(it) => {
-                    let (message, topic, qos, id) = (it.message, &it.topic, it.qos, it.packet_id);
-                    let (dup, retain) = (it.dup, it.retain);
-                    self.log(
-                        format_args!(
-                            "gets {message:?} {topic} {qos:?} {id:?} dup {dup} retain {retain}"
-                        ),
-                        to,
-                    );
-                }
-                other => self.log(format_args!("gets {other:?}"), to),
+            if let Event::Delivered(it) = event {
+                let (message, topic, qos, id) = (it.message, &it.topic, it.qos, it.packet_id);
+                let (dup, retain) = (it.dup, it.retain);
+                let text = format_args!(
+                    "gets {message:?} {topic} {qos:?} {id:?} dup {dup} retain {retain}"
+                );
+                self.log(text, to);
+            } else {
+                self.log(format_args!("gets {event:?}"), to);
             }
         }
         Ok(events)

@@ -1,5 +1,7 @@
 //! A published message, and the payload by which it is recognized.
 
+use core::fmt;
+
 use wire_message::{Instant, Qos};
 
 use super::{ClientNumber, Seq, SessionId};
@@ -12,12 +14,18 @@ const DIGITS: usize = 4;
 pub(crate) const MARKER: &[u8] = b"<message>";
 
 /// The number of a message, which its payload carries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PublishId(pub(crate) usize);
 
-impl core::fmt::Display for PublishId {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+impl fmt::Display for PublishId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "m{}", self.0)
+    }
+}
+
+impl fmt::Debug for PublishId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 
@@ -146,8 +154,12 @@ pub(crate) fn marked_in<'a>(
     bytes: &'a [u8],
     marker: &'a [u8],
 ) -> impl Iterator<Item = PublishId> + 'a {
-    let starts = (DIGITS..bytes.len()).filter(|at| bytes[*at] == marker[0]);
-    starts
-        .filter(|at| bytes[*at..].starts_with(marker))
-        .filter_map(|at| publish_id_in(&bytes[at - DIGITS..]))
+    let mut at = 0;
+    bytes
+        .split(|byte| *byte == marker[0])
+        .filter_map(move |part| {
+            at += part.len() + 1;
+            let number = bytes.get(at.checked_sub(DIGITS + 1)?..)?;
+            publish_id_in(number).filter(|_| number[DIGITS..].starts_with(marker))
+        })
 }

@@ -18,7 +18,7 @@ use crate::violation::{Checked, ensure};
 type Stream<'a> = (ClientNumber, Option<LinkId>, &'a str, Qos, Qos);
 
 /// Checks the property for every session.
-pub(super) fn check(history: &History, excuses: Excuses) -> Checked {
+pub(crate) fn check(history: &History, excuses: Excuses) -> Checked {
     let sessions = history.sessions.iter();
     for session in sessions.filter(|it| !it.is_member() && !it.reads_stream) {
         if excuses.is_cluster && session.is_stored {

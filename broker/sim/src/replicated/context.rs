@@ -13,6 +13,7 @@ use super::permanent::PermanentFault;
 use crate::client::Recorder;
 use crate::history::History;
 use crate::plan::commit_settings;
+use crate::property::Excuses;
 use crate::trace::Trace;
 
 pub(super) const PARTITIONS: u16 = 8;
@@ -25,6 +26,14 @@ pub(super) const VOTERS_MAX: usize = 5;
 
 /// The largest difference between two wall clocks.
 pub(super) const CLOCK_SKEW_MS: u32 = 100;
+
+/// What the shared properties excuse in a cluster.
+pub(super) const EXCUSES: Excuses = Excuses {
+    is_cluster: true,
+    has_small_queues: false,
+    was_disk_full: false,
+    clock_error: Duration::from_millis(CLOCK_SKEW_MS as u64),
+};
 
 /// How long the cluster may react to a fault that has ended. Stalled commits take three failover timeouts to detect, and the
 /// simulator delays commands and maps by up to two.

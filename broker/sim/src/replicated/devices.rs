@@ -1,5 +1,6 @@
 //! Devices with wills, which never close a connection without DISCONNECT and never give up waiting.
 //!
+//! The will of one that is gone is due, also with a clean session on a lost node. That of one that returns in time is not.
 //! They have their own topics. Those with stored sessions connect to healthy machines.
 
 mod device;

@@ -5,9 +5,10 @@ mod workload;
 use core::time::Duration;
 
 use self::workload::{Goal, Workload};
-use super::context::{NEVER, label};
+use super::context::{EXCUSES, NEVER, label};
 use super::logs::check_store;
 use super::world::World;
+use crate::property::check_deliveries;
 use crate::violation::Checked;
 
 /// The time within which each step of the run must be complete.
@@ -42,7 +43,7 @@ impl<'a> LastCopies<'a> {
         for node in self.world.nodes.iter().flatten() {
             check_store(node.process.member.node, node.machine.image())?;
         }
-        self.world.check_deliveries()?;
+        check_deliveries(&self.world.context.history, EXCUSES)?;
         self.world.balance.check(&self.world.nodes)
     }
 

@@ -26,9 +26,43 @@ struct SyncedLog {
     trimmed: u64,
     /// Whether the disk holds part of a snapshot.
     is_incomplete: bool,
+    /// The position of the first entry that holds each item, among the first `scanned`.
+    positions: BTreeMap<Item, usize>,
+    scanned: usize,
+}
+
+/// What an entry can hold.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Item {
+    Message(PublishId),
+    /// A rule's output for a message.
+    Output(PublishId),
 }
 
 impl SyncedLog {
+    fn holds(&mut self, item: Item) -> bool {
+        for (position, entry) in self.entries.iter().enumerate().skip(self.scanned) {
+            let bodies = entry.bodies.iter().map(|it| &it.record);
+            let messages = bodies
+                .chain([&entry.data])
+                .flat_map(|it| marked_in(it, MARKER));
+            let outputs = outputs_in(&entry.data).map(Item::Output);
+            for item in messages.map(Item::Message).chain(outputs) {
+                self.positions.entry(item).or_insert(position);
+            }
+        }
+        self.scanned = self.entries.len();
+        self.positions.contains_key(&item)
+    }
+
+    fn truncate(&mut self, length: usize) {
+        self.entries.truncate(length);
+        if length < self.scanned {
+            self.positions.retain(|_, position| *position < length);
+            self.scanned = length;
+        }
+    }
+
     /// Whether `data` has the effect of the unapplied entries through `index`.
     fn is_next(&self, index: u64, data: &[u8]) -> bool {
         let entries = self.entries.get(self.applied..length(index));
@@ -59,29 +93,16 @@ pub(super) struct Logs([Replicas; PARTITIONS as usize]);
 
 impl Logs {
     /// The number of disks that have synced a message in the log or a snapshot of a partition.
-    pub(super) fn copies(&self, partition: PartitionId, message: PublishId) -> usize {
-        let holds = |entry: &LogEntry| {
-            let parts = entry
-                .bodies
-                .iter()
-                .map(|it| &it.record)
-                .chain([&entry.data]);
-            parts
-                .flat_map(|it| marked_in(it, MARKER))
-                .any(|it| it == message)
-        };
-        let disks = self.0[usize::from(partition.0)].disks.values();
-        disks
-            .filter(|log| log.entries.iter().rev().any(holds))
-            .count()
+    pub(super) fn copies(&mut self, partition: PartitionId, id: PublishId) -> usize {
+        let logs = self.0[usize::from(partition.0)].disks.values_mut();
+        logs.map(|it| usize::from(it.holds(Item::Message(id))))
+            .sum()
     }
 
     /// The number of disks that have synced a rule's output for a message.
-    pub(super) fn output_copies(&self, message: PublishId) -> usize {
-        let holds = |entry: &LogEntry| outputs_in(&entry.data).any(|it| it == message);
-        let logs = self.0.iter().flat_map(|it| it.disks.values());
-        logs.filter(|log| log.entries.iter().rev().any(holds))
-            .count()
+    pub(super) fn output_copies(&mut self, id: PublishId) -> usize {
+        let logs = self.0.iter_mut().flat_map(|it| it.disks.values_mut());
+        logs.map(|it| usize::from(it.holds(Item::Output(id)))).sum()
     }
 
     pub(super) fn is_incomplete(&self, node: NodeId, partition: u16) -> bool {
@@ -159,7 +180,7 @@ impl Logs {
                 let fits = (log.applied..=log.entries.len()).contains(&after);
                 let problem = "leaves a gap or replaces an applied entry";
                 require(fits, node, partition, first, problem)?;
-                log.entries.truncate(after);
+                log.truncate(after);
                 log.entries.extend(write.entries);
             }
             _ => {}

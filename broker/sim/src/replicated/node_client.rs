@@ -142,9 +142,9 @@ impl NodeClient {
             {
                 let maps = environment.consensus.maps.iter();
                 let maps = maps.filter(|it| it.version() >= self.subscribed_in);
-                let maps = maps.cloned().collect();
+                let maps: Vec<_> = maps.cloned().collect();
                 let oracle = &mut *environment.oracle;
-                oracle.subscribed(session, self.partition(), maps, context);
+                oracle.subscribed(session, self.partition(), &maps, context);
             }
         }
         Ok((events, has_ended))

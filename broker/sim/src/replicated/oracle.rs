@@ -114,7 +114,7 @@ impl Oracle {
         &mut self,
         session: SessionId,
         partition: PartitionId,
-        maps: Vec<Arc<PartitionMap>>,
+        maps: &[Arc<PartitionMap>],
         context: &Context,
     ) {
         let all = &context.history.sessions[session.0].subscriptions;
@@ -125,7 +125,7 @@ impl Oracle {
                 index,
                 partition,
                 since: context.now,
-                maps: maps.clone(),
+                maps: maps.to_vec(),
                 unreplicated: None,
             });
         }
@@ -155,7 +155,7 @@ impl Oracle {
         self.check_group_copies(id, context)?;
         self.check_output_copies(id, context)?;
         self.retained.check_copies(id, context)?;
-        let (history, stats) = (&context.history, &mut context.stats);
+        let (history, counts) = (&context.history, &mut context.stats);
         let message = history.message(id);
         // The publisher's partition holds these when they are acknowledged, in place of the subscribers'.
         let is_held = message.delay_s.is_some() || is_stored && message.qos == Qos::ExactlyOnce;
@@ -175,9 +175,9 @@ impl Oracle {
             }
             if state == State::Active && self.expiries.get(&it.session) > Some(&context.now) {
                 *match (message.delay_s, message.qos) {
-                    (Some(_), _) => &mut stats.delayed_obligations,
-                    (None, Qos::ExactlyOnce) => &mut stats.qos2_obligations,
-                    (None, _) => &mut stats.obligations,
+                    (Some(_), _) => &mut counts.delayed_obligations,
+                    (None, Qos::ExactlyOnce) => &mut counts.qos2_obligations,
+                    (None, _) => &mut counts.obligations,
                 } += 1;
                 it.check_copies(history)?;
             }

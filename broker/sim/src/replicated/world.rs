@@ -10,7 +10,7 @@ use wire_message::{Instant, Qos};
 
 use super::balance::Balance;
 use super::consensus::Consensus;
-use super::context::{CLOCK_SKEW_MS, Context, REPLICAS, SESSION_WAIT, label, machine_index};
+use super::context::{Context, EXCUSES, REPLICAS, SESSION_WAIT, label, machine_index};
 use super::devices::Devices;
 use super::faults::{Schedule, Trigger};
 use super::fleet::Script;
@@ -26,7 +26,7 @@ use super::roaming::Roaming;
 use super::senders::Senders;
 use super::streams::Streams;
 use crate::client::Event;
-use crate::property::{self, Excuses};
+use crate::property;
 use crate::violation::{Checked, Violation, ensure};
 
 const HEARTBEAT_MS: u64 = 100;
@@ -257,13 +257,10 @@ impl World {
     }
 
     /// Checks that no client has got a wrong delivery so far.
-    pub(super) fn check_deliveries(&self) -> Checked {
-        let excuses = Excuses {
-            is_cluster: true,
-            clock_error: Duration::from_millis(CLOCK_SKEW_MS.into()),
-            ..Excuses::default()
-        };
-        property::check_deliveries(&self.context.history, excuses)
+    fn check_deliveries(&self) -> Checked {
+        let history = &self.context.history;
+        property::check_deliveries(history, EXCUSES)?;
+        property::check_order(history, EXCUSES)
     }
 
     /// Runs the periodic anti-entropy once, after which all nodes must have all retained messages.

@@ -7,7 +7,7 @@ use wire_client::Settings;
 use wire_message::{Instant, Qos};
 use wire_mqtt::ReasonCode;
 
-use crate::client::{ConnectOptions, Event};
+use crate::client::{self, ConnectOptions, Event};
 use crate::history::{Ending, PublishId, Published, SessionId, WillState};
 use crate::replicated::context::{
     CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, machine_index,
@@ -127,7 +127,7 @@ impl Device {
                 .client
                 .connection
                 .as_ref()
-                .is_some_and(|it| it.is_flushed())
+                .is_some_and(client::Connection::is_flushed)
         {
             self.stray_connects.push(now + STRAY_CONNECT_LIFE);
         }

@@ -235,7 +235,7 @@ impl Script {
                 match probed {
                     _ if reason.is_error() => {}
                     Some(Exchange { map, .. }) => {
-                        self.exchange = Some(Exchange { map, probe: None })
+                        self.exchange = Some(Exchange { map, probe: None });
                     }
                     None => messages.push(id),
                 }

@@ -19,7 +19,7 @@ impl Oracle {
     }
 
     /// Rules see a delayed message only when it is due.
-    pub(super) fn check_output_copies(&self, id: PublishId, context: &Context) -> Checked {
+    pub(super) fn check_output_copies(&mut self, id: PublishId, context: &Context) -> Checked {
         let message = context.history.message(id);
         let is_due = context.has_rule && has_output(message) && message.delay_s.is_none();
         ensure(

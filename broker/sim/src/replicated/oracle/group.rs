@@ -44,7 +44,7 @@ impl Oracle {
     }
 
     /// Checks that a message for the group has two copies, which may be in a member's queue or in any outbox.
-    pub(super) fn check_group_copies(&self, id: PublishId, context: &mut Context) -> Checked {
+    pub(super) fn check_group_copies(&mut self, id: PublishId, context: &mut Context) -> Checked {
         let (history, member) = (&context.history, self.first_member(&context.history));
         if !member.is_some_and(|it| it.of(history).expected.contains(&id)) {
             return Ok(());
