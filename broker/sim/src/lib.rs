@@ -18,6 +18,7 @@ mod defect;
 mod driver;
 mod faulty_client;
 mod history;
+mod known_fault;
 mod links;
 mod monitor;
 mod pipe;
@@ -37,6 +38,7 @@ mod world;
 
 pub use balance::{BalanceDefect, run_balance};
 pub use defect::Defect;
+pub use known_fault::KnownFault;
 pub use replicated::{
     ReplicatedDefect, ReplicatedRun, ReplicatedStats, find_violation, run_last_copies,
     run_permanent_fault, run_replicated, run_zone_loss,

@@ -5,6 +5,7 @@ mod seeds;
 
 mod balance;
 mod defects;
+mod known_faults;
 mod replicated;
 mod replicated_defects;
 mod sim;

@@ -12,6 +12,7 @@ use super::defect::ReplicatedDefect;
 use super::permanent::PermanentFault;
 use crate::client::Recorder;
 use crate::history::History;
+use crate::known_fault::Findings;
 use crate::plan::commit_settings;
 use crate::property::Excuses;
 use crate::trace::Trace;
@@ -156,6 +157,8 @@ pub(super) struct Context {
     /// The number of the fleet's messages so far.
     pub(super) fleet_messages: usize,
     pub(super) stats: ReplicatedStats,
+    /// What the known faults have violated.
+    pub(super) findings: Findings,
     pub(super) defect: Option<ReplicatedDefect>,
     pub(super) machines: usize,
     /// The number of machines with a core node. They come before the replicants.
@@ -220,6 +223,7 @@ impl Context {
             clients: 0,
             fleet_messages: 0,
             stats: ReplicatedStats::default(),
+            findings: Findings::default(),
             defect: None,
             machines,
             cores,

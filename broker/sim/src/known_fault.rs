@@ -1,0 +1,52 @@
+//! Faults that the broker is known to have, and the clauses of properties that they violate.
+//!
+//! The workload does not avoid such a fault, and its clause is checked in every run. The result goes to [`Findings::record`]
+//! instead of failing the run. `tests/known_faults.rs` asserts that each fault is still found, so whoever mends one must delete
+//! its variant here and return the clause's result with `?`.
+
+use std::collections::BTreeMap;
+
+use crate::violation::{Checked, Violation};
+
+macro_rules! known_faults {
+    ($($(#[doc = $help:literal])+ $fault:ident in $scenario:path,)+) => {
+        /// A fault of the broker that violates one clause of a property.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum KnownFault {
+            $($(#[doc = $help])+ $fault,)+
+        }
+
+        impl KnownFault {
+            /// Every known fault.
+            pub const ALL: &[Self] = &[$(Self::$fault),+];
+
+            /// Runs one seed of the scenario that shows this fault, and returns the first violation of its clause.
+            #[must_use]
+            pub fn find(self, seed: u64) -> Option<Violation> {
+                let mut findings: Findings = match self {
+                    $(Self::$fault => $scenario(seed),)+
+                };
+                findings.0.remove(&self)
+            }
+        }
+    };
+}
+
+// Each fault names the function that runs a seed of its scenario.
+known_faults! {
+    /// A node whose wall clock steps during a catch-up delivers one publisher's messages out of order.
+    CatchUpReordersAfterClockStep in crate::run::findings,
+}
+
+/// The first violation that each known fault has caused in a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Findings(BTreeMap<KnownFault, Violation>);
+
+impl Findings {
+    /// Takes the result of a clause that `fault` violates. The run goes on, so that all other clauses are enforced.
+    pub(crate) fn record(&mut self, fault: KnownFault, clause: Checked) {
+        if let Err(violation) = clause {
+            self.0.entry(fault).or_insert(violation);
+        }
+    }
+}
