@@ -4,12 +4,13 @@ use core::fmt::Arguments;
 use core::time::Duration;
 
 use store_memory::Rng;
+use store_model::WallClock;
 use wire_message::Instant;
 
+use crate::action::Action;
 use crate::client::Recorder;
 use crate::defect::Defect;
 use crate::history::History;
-use crate::known_fault::Findings;
 use crate::links::Links;
 use crate::monitor::Monitors;
 use crate::plan::Plan;
@@ -17,6 +18,7 @@ use crate::process::Process;
 use crate::rings::Rings;
 use crate::stats::Stats;
 use crate::storage::Storage;
+use crate::system_clock::ClockSteps;
 use crate::trace::Trace;
 
 /// Time that shards take to see that the disk has caught up.
@@ -29,8 +31,11 @@ pub(crate) struct SimContext {
     pub(crate) now: Instant,
     /// The broker's process.
     pub(crate) process: Process,
+    pub(crate) clock_steps: ClockSteps,
     /// Its store, if it has one.
     pub(crate) storage: Option<Storage>,
+    /// The action that drains the buffer of the rules, if there is one.
+    pub(crate) action: Option<Action>,
     pub(crate) rng: Rng,
     /// Until when messages waiting for the disk may be dropped.
     behind_until: Instant,
@@ -45,8 +50,6 @@ pub(crate) struct SimContext {
     /// Recent events.
     pub(crate) trace: Trace,
     pub(crate) stats: Stats,
-    /// What the known faults have violated.
-    pub(crate) findings: Findings,
     /// Whether faults have ended and all messages are delivered.
     pub(crate) is_quiescent: bool,
     /// Whether the broker was told to stop.
@@ -64,8 +67,10 @@ impl SimContext {
         Self {
             now,
             process: Process::first(now),
+            clock_steps: ClockSteps::new(plan.seed, plan.has_clock_steps()),
             behind_until: now,
             storage: None,
+            action: Action::new(&plan),
             rng: Rng::new(plan.seed.wrapping_mul(0x9e37_79b9) ^ 0xabcd),
             links: Links::default(),
             rings: Rings::new(plan.shards, plan.ring_entries, plan.ring_delay),
@@ -73,7 +78,6 @@ impl SimContext {
             monitors: Monitors::default(),
             trace: Trace::new(is_traced),
             stats: Stats::default(),
-            findings: Findings::default(),
             is_quiescent: false,
             is_stopping: false,
             progress: 0,
@@ -85,6 +89,19 @@ impl SimContext {
     /// The time of the process's clock.
     pub(crate) const fn time(&self) -> Instant {
         self.process.time(self.now)
+    }
+
+    /// The machine's wall clock.
+    pub(crate) fn system_clock(&self) -> WallClock {
+        self.clock_steps.system_clock(0, self.process.clock())
+    }
+
+    /// Sometimes steps the wall clock.
+    pub(crate) fn draw_clock_step(&mut self) {
+        if let Some((_, step_ms)) = self.clock_steps.draw(1, 2) {
+            self.log(format_args!("the wall clock steps by {step_ms} ms"));
+            self.history.clock_step = self.clock_steps.size();
+        }
     }
 
     /// Where clients record what happens now.

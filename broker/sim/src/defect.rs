@@ -43,11 +43,13 @@ pub enum Defect {
     FormerGroupLost,
     /// UNSUBSCRIBE settles the deliveries of a group that are in flight.
     UnsubscribeSettles,
+    /// An action confirms an entry before its target has it.
+    ConfirmedEarly,
 }
 
 impl Defect {
     /// Every defect.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::BatchLost,
         Self::BytesLost,
         Self::CloseSkipped,
@@ -68,6 +70,7 @@ impl Defect {
         Self::GroupRecordLost,
         Self::FormerGroupLost,
         Self::UnsubscribeSettles,
+        Self::ConfirmedEarly,
     ];
 
     /// Whether the defect needs a store to have an effect.
@@ -75,6 +78,7 @@ impl Defect {
         matches!(
             self,
             Self::BatchLost
+                | Self::ConfirmedEarly
                 | Self::DurableEarly
                 | Self::InflightLost
                 | Self::DedupRecordsLost

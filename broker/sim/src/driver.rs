@@ -9,6 +9,7 @@ mod control;
 mod drops;
 mod feed;
 mod inject;
+mod offers;
 mod perform;
 mod store;
 
@@ -32,6 +33,7 @@ use crate::history::ClientNumber;
 use crate::links::LinkId;
 use crate::plan::IDLE_PER_MILLE;
 use crate::rings::{Feedback, Slot};
+use crate::system_clock::ShardClock;
 use crate::violation::{Checked, ensure};
 
 /// Entries taken from a ring in one turn.
@@ -45,6 +47,7 @@ const CLOSE_GRACE: Duration = Duration::from_secs(5);
 pub(crate) struct Driver {
     shard: ShardId,
     engine: Engine,
+    clock: ShardClock,
     outputs: Outputs,
     connections: BTreeMap<ConnectionKey, Connection>,
     closing: Vec<Closing>,
@@ -87,13 +90,14 @@ impl Driver {
             seed,
             versions,
             rng_seed: context.rng.number(),
-            clock: context.process.clock(),
+            clock: context.system_clock(),
             store: opened.map(|opened| opened.first),
         };
         let engine = Engine::new(settings, info, context.time());
         Self {
             shard,
             engine,
+            clock: ShardClock::new(context.system_clock(), context.time()),
             outputs: Outputs::default(),
             connections: BTreeMap::new(),
             closing: Vec::new(),
@@ -128,6 +132,7 @@ impl Driver {
         let idle = context.now.since(self.last_turn);
         self.last_turn = context.now;
         self.engine.record_turn(Duration::ZERO, idle);
+        self.check_wall_clock(context);
         let stages: [fn(&mut Self, &mut SimContext) -> Checked; 9] = [
             Self::accept,
             Self::feed_all,
@@ -175,6 +180,14 @@ impl Driver {
     /// Takes the engine's reports to the control plane.
     pub(crate) fn take_reports(&mut self) -> Vec<ControlOutput> {
         core::mem::take(&mut self.reports)
+    }
+
+    fn check_wall_clock(&mut self, context: &mut SimContext) {
+        let (system, time) = (context.system_clock(), context.time());
+        if let Some(clock) = self.clock.check(system, &mut self.engine, time) {
+            context.log(format_args!("shard {} has {clock:?}", self.shard));
+            context.stats.clock_jumps += 1;
+        }
     }
 
     fn accept(&mut self, context: &mut SimContext) -> Checked {
@@ -265,6 +278,7 @@ impl Driver {
     fn end_turn(&mut self, context: &mut SimContext) -> Checked {
         self.engine.end_turn(context.time(), &mut self.outputs);
         self.engine.check_invariants();
+        self.send_offers(context);
         if self.engine.waits_for_idle() && context.rng.chance(IDLE_PER_MILLE) {
             self.engine.handle_idle();
         }

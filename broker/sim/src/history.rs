@@ -5,6 +5,7 @@
 
 mod message;
 
+use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use wire_message::{FilterRef, Instant, Qos, TopicRef};
@@ -215,6 +216,10 @@ pub(crate) struct History {
     pub(crate) connections: Vec<Connection>,
     /// Indexed by process number.
     pub(crate) restarts: Vec<Restart>,
+    /// The size of the steps of a standalone broker's wall clock, once there has been one.
+    pub(crate) clock_step: Duration,
+    /// When a shard of a cluster was told that its wall clock had jumped.
+    pub(crate) clock_jumps: Vec<Instant>,
     /// The drops at a queue limit that the broker reports. They excuse no loss, but must cover those that are excused.
     pub(crate) drops: BTreeMap<ClientNumber, u64>,
     /// Drops that could not be attributed to a client.

@@ -34,8 +34,16 @@ macro_rules! known_faults {
 
 // Each fault names the function that runs a seed of its scenario.
 known_faults! {
-    /// A node whose wall clock steps during a catch-up delivers one publisher's messages out of order.
-    CatchUpReordersAfterClockStep in crate::run::findings,
+    /// A catch-up delivers one publisher's messages out of order if the wall clock of their sender or receiver has jumped.
+    CatchUpReordersAfterClockJump in crate::replicated::clock_step_findings,
+    /// The acknowledgement of a message that is stored across a saturated link waits behind that link's QoS 0 messages.
+    SlowLinkDelaysPuback in crate::replicated::slow_link_findings,
+    /// A healthy node's client gets its messages late if its stored session is led from behind a saturated link.
+    SlowLinkDelaysStoredDelivery in crate::replicated::slow_link_findings,
+    /// SUBACK for any filter waits behind the QoS 0 messages of a saturated link, if the session runs at one of its ends.
+    SlowLinkDelaysSuback in crate::replicated::slow_link_findings,
+    /// A publisher whose acknowledgement waits behind a saturated link is disconnected after `store.wait_max`.
+    SlowLinkDisconnectsPublisher in crate::replicated::slow_link_findings,
 }
 
 /// The first violation that each known fault has caused in a run.

@@ -11,6 +11,7 @@
 //!
 //! Sockets and threads are not covered. Start with [`run()`]; `world` has the phases of a run.
 
+mod action;
 mod balance;
 mod client;
 mod context;
@@ -32,6 +33,7 @@ mod run;
 mod script;
 mod stats;
 mod storage;
+mod system_clock;
 mod trace;
 mod violation;
 mod world;
@@ -41,7 +43,7 @@ pub use defect::Defect;
 pub use known_fault::KnownFault;
 pub use replicated::{
     ReplicatedDefect, ReplicatedRun, ReplicatedStats, find_violation, run_last_copies,
-    run_permanent_fault, run_replicated, run_zone_loss,
+    run_permanent_fault, run_replicated, run_slow_link, run_zone_loss,
 };
 pub use run::{Failure, run};
 pub use stats::Stats;

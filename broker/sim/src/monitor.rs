@@ -173,7 +173,7 @@ impl SimContext {
     pub(crate) fn sent(&mut self, link: LinkId, bytes: &[u8]) -> Checked {
         let stored = self.storage.as_ref();
         let wait = self.plan.settings.store_wait_max + DISK_GRACE;
-        let grace = stored.map_or(Duration::ZERO, |_| wait);
+        let grace = stored.map_or(Duration::ZERO, |_| wait + self.clock_steps.size());
         self.monitors
             .check(link, bytes, &self.history, self.now, grace)
     }

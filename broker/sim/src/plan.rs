@@ -162,6 +162,9 @@ impl Plan {
             self.ring_delay = Duration::from_millis(100);
             (self.pipe_bytes, self.pipe_delay) = (16_384, Duration::from_micros(1));
         }
+        if self.has_action() {
+            self.settings.rules = crate::rules::chain();
+        }
         if self.defect.is_some_and(Defect::needs_pods) {
             // Small queues would excuse the loss.
             let default = Settings::default();
@@ -177,6 +180,18 @@ impl Plan {
     /// Whether no client subscribes to `#` until the end, so that some topics have subscribers on one shard only.
     pub(crate) const fn is_selective(&self) -> bool {
         self.defect.is_none() && self.seed % 3 == 2
+    }
+
+    /// Whether an action drains the buffer of the rules. In the other runs with rules, every output stays in it.
+    pub(crate) fn has_action(&self) -> bool {
+        let is_drawn = matches!(self.seed % 15, 1 | 5 | 11);
+        let is_needed = |defect| defect == Defect::ConfirmedEarly;
+        self.store.is_some() && self.defect.map_or(is_drawn, is_needed)
+    }
+
+    /// Whether the wall clock steps.
+    pub(crate) const fn has_clock_steps(&self) -> bool {
+        self.defect.is_none() && self.seed % 11 < 2
     }
 
     /// Whether members of groups may subscribe with QoS 0, which excuses the loss of any message that they could get.

@@ -30,7 +30,7 @@ use shard_engine::Counters;
 pub(crate) use self::acknowledged::{check_received, missing};
 pub(crate) use self::balance::check_reasons;
 pub(crate) use self::entries::check as check_entries;
-pub(crate) use self::ordered::check as check_order;
+pub(crate) use self::ordered::{check as check_order, check_across_clock_jumps};
 pub(crate) use self::retained::check as check_retained;
 pub(crate) use self::rule_outputs::check as check_rule_outputs;
 pub(crate) use self::shared::check as check_groups;
@@ -77,7 +77,7 @@ pub(crate) fn check(context: &mut SimContext, counters: &Counters) -> Result<u64
         has_small_queues: plan.has_small_queues(),
         was_disk_full: context.stats.disk_full + full > 0,
         // The store keeps whole milliseconds.
-        clock_error: Duration::from_millis(1),
+        clock_error: Duration::from_millis(1) + context.clock_steps.size(),
         ..Excuses::default()
     };
     delivered::check(history, plan, counters)?;

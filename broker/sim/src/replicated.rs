@@ -5,10 +5,11 @@
 //! Faults overlap freely; then they end, and the cluster must recover. Seeds that are
 //! divisible by three use only QoS 1, and have devices whose wills get a grace period; the others add QoS 2, and wills without one. In half of the seeds the
 //! logs are so short that followers need snapshots. One seed in thirteen has six to nine nodes, some of
-//! them replicants; the others have three to five core nodes.
+//! them replicants; the others have three to five core nodes. In three seeds of eleven, the wall clocks step.
 //!
 //! [`run_permanent_fault`] has one fault that does not heal instead, beside random moves and delays.
 //! [`run_last_copies`] damages every copy, so that the partitions return only through the import. It has a workload of its own.
+//! So has [`run_slow_link`], in which bulk traffic saturates the path between two nodes.
 //!
 //! A *stored* client or subscription has a persistent session; a *clean* one does not. A *probe* is a message that is
 //! published after the faults, to check that service has returned.
@@ -39,10 +40,12 @@
 //! | `balance` | No node discards a message for a reason that the scenario rules out. |
 //! | `balanced` | In a quarter of the runs, which are extended for this check: the balancer evens out the map. |
 //! | `latency` | In runs with clean traffic: a message between clean sessions on healthy nodes arrives within 400 ms, also during a failover. Exempt: what a node holds after its own long pause. |
+//! | `slow_link` | Beside a slow link: the clients of healthy nodes get CONNACK, SUBACK, acknowledgements and deliveries within five failover timeouts, and stay connected. |
 
 mod action;
 mod backlog;
 mod balance;
+mod bottleneck;
 mod consensus;
 mod context;
 mod damage;
@@ -64,6 +67,7 @@ mod node_client;
 mod oracle;
 mod permanent;
 mod roaming;
+mod saturation;
 mod senders;
 mod streams;
 mod world;
@@ -72,7 +76,9 @@ use self::context::Context;
 pub use self::context::ReplicatedStats;
 pub use self::defect::ReplicatedDefect;
 use self::last_copies::LastCopies;
+use self::saturation::Saturation;
 use self::world::World;
+use crate::known_fault::Findings;
 use crate::violation::{Checked, Violation, catch_panic};
 
 /// The result of one seed.
@@ -95,6 +101,9 @@ pub fn find_violation(seed: u64, defect: ReplicatedDefect) -> Option<Violation> 
     }
     if defect.needs_import() {
         context.choose_last_copies();
+    }
+    if defect == ReplicatedDefect::LinksWaitForSlowest {
+        context.choose_slow_link();
     }
     if !defect.affects(&context) {
         return None;
@@ -133,9 +142,41 @@ pub fn run_last_copies(seed: u64, with_trace: bool) -> ReplicatedRun {
     run(context)
 }
 
+/// Runs one seed in which bulk traffic crosses a path with little bandwidth, and in most seeds saturates it.
+#[must_use]
+pub fn run_slow_link(seed: u64, with_trace: bool) -> ReplicatedRun {
+    let mut context = Context::new(seed, with_trace);
+    context.choose_slow_link();
+    run(context)
+}
+
+/// What the known faults violate in a seed of [`run_slow_link`].
+pub(crate) fn slow_link_findings(seed: u64) -> Findings {
+    let mut context = Context::new(seed, false);
+    context.choose_slow_link();
+    findings(context)
+}
+
+/// What the known faults violate in a seed of [`run_replicated`], if it has clock steps and clean traffic.
+pub(crate) fn clock_step_findings(seed: u64) -> Findings {
+    let context = Context::new(seed, false);
+    if context.clock_steps.size().is_zero() || !context.has_clean_traffic {
+        return Findings::default();
+    }
+    findings(context)
+}
+
+fn findings(context: Context) -> Findings {
+    let mut world = World::new(context);
+    _ = catch_panic(|| simulate(&mut world));
+    world.context.findings
+}
+
 fn simulate(world: &mut World) -> Checked {
     if world.context.damages_last_copies {
         LastCopies::new(world).run()
+    } else if world.context.has_slow_link {
+        Saturation::new(world).run()
     } else {
         world.run()
     }

@@ -10,6 +10,9 @@ use shard_rules::{Republish, RepublishSettings, Rule};
 /// The buffer in which [`chain`] ends.
 pub(crate) const BUFFER: &str = "sink";
 
+/// Begins the topics from which [`chain`] writes to the buffer.
+pub(crate) const OUTPUT_PREFIX: &str = "$out/";
+
 fn entry(id: &str, from: &str, actions: Vec<RuleAction>) -> RuleEntry {
     let rule = Rule::compile(id, &format!(r#"SELECT payload, topic FROM "{from}""#));
     RuleEntry {

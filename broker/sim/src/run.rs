@@ -3,7 +3,6 @@
 use core::fmt;
 
 use crate::defect::Defect;
-use crate::known_fault::Findings;
 use crate::plan::Plan;
 use crate::stats::Stats;
 use crate::violation::{Violation, catch_panic};
@@ -52,13 +51,6 @@ pub fn run(seed: u64, shards: usize, defect: Option<Defect>) -> Result<Stats, Bo
             trace,
         })
     })
-}
-
-/// Runs one seed on two shards, and returns what the known faults have violated in it.
-pub(crate) fn findings(seed: u64) -> Findings {
-    let mut world = World::new(Plan::new(seed, 2, None), false);
-    _ = catch_panic(|| world.run());
-    world.context.findings
 }
 
 fn attempt(

@@ -78,6 +78,16 @@ stats! {
     busy_exits,
     /// Required rule outputs that the oracle checked.
     required_rule_outputs,
+    /// Rule outputs that the action confirmed before the store had them, so that they were never written.
+    unwritten_outputs,
+    /// Those for which a batch that a publisher waited for was kept from the store.
+    awaited_outputs,
+    /// Rule outputs that the action confirmed after the store had them.
+    released_outputs,
+    /// Rule outputs that the action found in the store after a restart.
+    recovered_outputs,
+    /// Times that a shard found that the wall clock had jumped.
+    clock_jumps,
     /// Processes that were killed.
     killed,
     /// Processes that lost their power.

@@ -4,11 +4,10 @@ use std::collections::VecDeque;
 
 use store_memory::{Disk, FaultPlan, Image, MemoryStore, Opened, Rng};
 use store_model::limits::{PENDING_READS_MAX, REQUESTS_MAX};
-use store_model::{Batch, Event, Read, RequestId, Sequence, StoreState};
+use store_model::{Batch, Event, Read, RequestId, Sequence, StoreState, WallClock};
 use wire_message::{Instant, Seed, ShardId};
 
 use crate::plan::{End, StorePlan};
-use crate::process::Process;
 use crate::violation::{Checked, Violation, ensure};
 
 /// Pending batches per shard above which the store counts as lagging; far below the ring's
@@ -43,10 +42,9 @@ impl Storage {
         disk: Disk,
         plan: StorePlan,
         shards: usize,
-        process: &Process,
+        clock: WallClock,
         seed: u64,
     ) -> Result<Self, Violation> {
-        let clock = process.clock();
         let (store, opened) = MemoryStore::open(disk, plan.faults, shards, clock, Seed(seed))
             .map_err(|error| Violation::new("contract", error.to_string()))?;
         Ok(Self {

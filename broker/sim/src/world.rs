@@ -2,6 +2,7 @@
 
 mod failure;
 mod quiesce;
+mod readings;
 mod restart;
 
 use core::time::Duration;
@@ -84,6 +85,9 @@ impl World {
         self.check_properties()?;
         self.probe_offline_members()?;
         self.probe_retained()?;
+        if self.context.action.is_some() {
+            self.probe_confirmations()?;
+        }
         let store = self.context.plan.store.as_ref();
         if store.is_some_and(|store| store.fails_after_quiescence) {
             self.probe_disk_failure()?;
@@ -180,6 +184,10 @@ impl World {
             storage.advance(&mut self.context.rng);
         }
         self.context.is_disk_behind();
+        if let Some(action) = &mut self.context.action {
+            action.draw_outage();
+        }
+        self.context.draw_clock_step();
         match self.context.rng.below(20) {
             0 => {
                 self.step_faulty_client();

@@ -56,6 +56,7 @@ defects! {
     a_moving_message_without_an_owner_is_detected: GroupRecordLost by ["shared"],
     a_stranded_backlog_is_detected: FormerGroupLost by ["shared"],
     a_loss_at_a_polite_exit_is_detected: UnsubscribeSettles by ["shared"],
+    a_confirmation_before_the_target_is_detected: ConfirmedEarly by ["rule_outputs"],
     stale_routes_are_detected: RoutesStale by ["acknowledged", "delivered", "wills", "shared"],
     an_early_suback_is_detected: SubackEarly by ["acknowledged", "delivered", "retained", "wills", "shared"],
 }

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use broker_sim::{run_last_copies, run_permanent_fault, run_replicated, run_zone_loss};
+use broker_sim::{
+    run_last_copies, run_permanent_fault, run_replicated, run_slow_link, run_zone_loss,
+};
 
 use crate::seeds::{default_seeds, selected};
 
@@ -68,6 +70,9 @@ fn part(part: u64) {
             ("snapshots", run.stats.snapshots),
             ("inherited outputs", run.stats.inherited_outputs),
             ("partial snapshots", run.stats.partial_snapshots),
+            ("forward clock steps", run.stats.forward_steps),
+            ("backward clock steps", run.stats.backward_steps),
+            ("clock jumps", run.stats.clock_jumps),
         ] {
             *totals.entry(name).or_default() += value;
         }
@@ -129,6 +134,26 @@ fn damaged_copies_complete_each_other_in_part_0() {
     }
     assert!(failed.is_empty(), "{}", failed.join("\n"));
     assert!(skipped > 0 || count == 1);
+}
+
+/// By default this runs a sixteenth of the seeds, and at least two.
+#[test]
+fn a_slow_link_delays_only_its_own_traffic_in_part_0() {
+    let seeds = selected().unwrap_or_else(|| 0..(default_seeds().end / 16).max(2));
+    let with_trace = seeds.end - seeds.start == 1;
+    let (mut failed, mut stats) = (Vec::new(), Vec::new());
+    for seed in seeds {
+        let run = run_slow_link(seed, with_trace);
+        print!("{}", run.trace);
+        failed.extend(run.violation.map(|it| format!("SIM_SEED={seed}: {it}")));
+        stats.push(run.stats);
+    }
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    assert!(stats.iter().all(|it| it.bulk_deliveries > 0));
+    if selected().is_none() {
+        assert!(stats.iter().any(|it| it.full_send_buffers > 0));
+        assert!(stats.iter().any(|it| it.bystander_deadlines > 0));
+    }
 }
 
 /// In these seeds, a node that has set its copies aside is down when the last copy is declared lost.

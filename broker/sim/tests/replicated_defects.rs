@@ -33,6 +33,7 @@ macro_rules! defects {
 
 defects! {
     lost_buffer_entries_are_detected: BufferEntriesLost by "buffered" "the target",
+    a_magnified_clock_step_is_detected: ClockStepMagnified by "delayed" "misses",
     a_damaged_replica_that_stays_in_sync_is_detected: DamageUnreported by "replicas" "in-sync replica",
     an_early_delayed_message_is_detected: DelayedEarly by "delayed" "is early",
     a_lost_delayed_message_is_detected: DelayedLost by "delayed" "misses",
@@ -41,6 +42,7 @@ defects! {
     a_publish_before_the_sessions_are_back_is_detected: ImportsNotAwaited by "acknowledged" "misses",
     an_import_beside_intact_peers_is_detected: IntactPartitionsImported by "returned" "again",
     a_pause_between_clean_sessions_is_detected: LinksBlocked by "latency" "is late",
+    a_slow_link_that_delays_other_links_is_detected: LinksWaitForSlowest by "slow_link" "waits for",
     a_repeated_qos2_message_is_detected: ProducersLost by "duplicates" "with ExactlyOnce",
     a_lost_message_of_a_queue_is_detected: QueueBacklogLost by "queue" "neither settled",
     a_discard_that_nobody_asked_for_is_detected: QueueLimited by "balance" "QueueLimit",

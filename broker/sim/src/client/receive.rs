@@ -197,6 +197,9 @@ impl Client {
     fn check_intact(&self, arrival: &Arrival, history: &History) -> Checked {
         let is_v5 = self.version == Version::V5;
         let message = arrival.message.and_then(|id| history.published.get(id.0));
+        // A stored expiry is a wall time, so a step backwards prolongs it.
+        let step_s = history.clock_step.as_millis().div_ceil(1000);
+        let longest_s = |expiry_s| u128::from(expiry_s) + step_s;
         let is_intact = match arrival.message.zip(message) {
             None => arrival.payload.is_empty() || self.reads_stream,
             Some((id, message)) => {
@@ -204,7 +207,7 @@ impl Client {
                     && (message.topic == arrival.topic || self.reads_stream)
                     && arrival.has_property == (message.has_properties && is_v5)
                     && arrival.expiry_s.is_some() == (message.expiry_s.is_some() && is_v5)
-                    && arrival.expiry_s <= message.expiry_s
+                    && arrival.expiry_s.map(u128::from) <= message.expiry_s.map(longest_s)
             }
         };
         ensure(is_intact, "well_formed", || {

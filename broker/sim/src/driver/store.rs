@@ -15,8 +15,11 @@ impl Driver {
         let Some(storage) = &context.storage else {
             return;
         };
+        if let Some(action) = &mut context.action {
+            action.start(storage, context.now, &mut context.stats);
+        }
         let (image, seed) = (storage.image().clone(), storage.opened().seed);
-        let (clock, now) = (context.process.clock(), context.time());
+        let (clock, now) = (context.system_clock(), context.time());
         let mut engines: Vec<_> = drivers.iter_mut().map(|it| &mut it.engine).collect();
         shard_testkit::restore(&mut engines, &image, clock, seed, now, |session| {
             context.log(format_args!("restored: {session:?}"));
@@ -27,8 +30,9 @@ impl Driver {
         });
     }
 
-    /// Delivers store events to the engine.
+    /// Delivers the action's confirmations and the store's events to the engine.
     pub(super) fn poll_store(&mut self, context: &mut SimContext) -> Checked {
+        self.poll_action(context)?;
         let now = context.now;
         while let Some(storage) = &mut context.storage
             && let Some(event) = storage.poll(self.shard, now, &mut context.rng)
@@ -45,6 +49,9 @@ impl Driver {
     pub(super) fn submit(&mut self, mut batch: Batch, context: &mut SimContext) -> Checked {
         context.log(format_args!("shard {}: submits {batch:?}", self.shard));
         context.stats.batches += 1;
+        if let Some(action) = &mut context.action {
+            action.take_batch(&batch, context.now);
+        }
         let through = batch.sequence;
         if context.injects(Defect::BatchLost, 50) && !batch.operations.is_empty() {
             context.stats.defects_injected += 1;

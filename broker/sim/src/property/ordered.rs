@@ -4,6 +4,8 @@
 //! In a cluster, that holds within one connection of the publisher. There, what is acknowledged also reaches a stored subscription in its
 //! publisher's order across topics and connections, but QoS 2 may overtake QoS 1.
 //!
+//! No clock is an exception. The clause for a clock that jumps is separate only because it has a known fault.
+//!
 //! Source: \[v5 4.6.0-5\], \[v5 4.6.0-6\], \[v311 4.6.0-5\], \[v311 4.6.0-6\].
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,11 +19,20 @@ use crate::violation::{Checked, ensure};
 
 type Stream<'a> = (ClientNumber, Option<LinkId>, &'a str, Qos, Qos);
 
-/// Checks the property for every session.
+/// Checks the property for every session, except as [`check_across_clock_jumps`] does.
 pub(crate) fn check(history: &History, excuses: Excuses) -> Checked {
+    check_pairs(history, excuses, false)
+}
+
+/// Checks the messages for a cluster's clean sessions that were under way when a wall clock jumped.
+pub(crate) fn check_across_clock_jumps(history: &History, excuses: Excuses) -> Checked {
+    check_pairs(history, excuses, true)
+}
+
+fn check_pairs(history: &History, excuses: Excuses, across_jumps: bool) -> Checked {
     let sessions = history.sessions.iter();
     for session in sessions.filter(|it| !it.is_member() && !it.reads_stream) {
-        if excuses.is_cluster && session.is_stored {
+        if excuses.is_cluster && session.is_stored && !across_jumps {
             check_across_topics(history, session)?;
         }
         let mut last = BTreeMap::<Stream<'_>, (PublishId, &Delivery)>::new();
@@ -46,6 +57,11 @@ pub(crate) fn check(history: &History, excuses: Excuses) -> Checked {
                 delivery.qos,
             );
             let before = last.insert(stream, (id, delivery));
+            let under_way = message.transmissions[0].at..=delivery.at;
+            let has_jumped = history.clock_jumps.iter().any(|it| under_way.contains(it));
+            if across_jumps != (has_jumped && !session.is_stored) {
+                continue;
+            }
             // The first transmission of a resent message may have matched no subscription.
             let is_repeated = message.copies() > 1
                 || excuses.was_disk_full && may_follow_refusal(history, message);

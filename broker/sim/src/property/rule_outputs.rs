@@ -1,21 +1,20 @@
-//! Rules see each message once, and their output for an acknowledged message is as durable as the
-//! message.
+//! Rules see each message once, and their output for an acknowledged message has reached the action's target or is as durable as
+//! the message.
 //!
 //! Exception: after a restart, a message that its publisher repeats is seen again, also at QoS 2.
 
-use core::ops::ControlFlow;
 use std::collections::BTreeMap;
 
 use shard_rules::{Environment, Scratch, Template};
-use store_model::{BufferKey, Number, walk_buffer};
 use wire_message::Qos;
 
+use crate::action::stored_entries;
 use crate::context::SimContext;
 use crate::history::{History, PublishId, publish_id_in};
-use crate::rules::BUFFER;
+use crate::rules::OUTPUT_PREFIX;
 use crate::violation::{Violation, ensure};
 
-/// How often each message is in the buffer.
+/// How often each message is at the target or in the buffer. An entry that is in both counts once.
 fn buffered(context: &SimContext) -> BTreeMap<PublishId, usize> {
     let (mut scratch, environment) = (Scratch::new([1; 32]), Environment::default());
     let template = Template::compile("${payload}");
@@ -38,15 +37,15 @@ fn buffered(context: &SimContext) -> BTreeMap<PublishId, usize> {
         .buffered
         .iter()
         .for_each(|output| count(output));
-    if let Some(storage) = &context.storage {
-        let start = BufferKey {
-            action: BUFFER,
-            position: Number(0),
-        };
-        _ = walk_buffer(storage.image(), start, &mut |_, entry| {
-            count(entry.expect("nothing damages it").output);
-            ControlFlow::Continue(())
-        });
+    let action = context.action.as_ref();
+    for output in action.iter().flat_map(|it| it.target()) {
+        count(output);
+    }
+    let stored = context.storage.iter();
+    for (position, output) in stored.flat_map(|it| stored_entries(it.image())) {
+        if !action.is_some_and(|it| it.has_reached_target(position)) {
+            count(&output);
+        }
     }
     counts
 }
@@ -60,7 +59,7 @@ pub(crate) fn check(history: &History, context: &SimContext) -> Result<u64, Viol
     for (number, message) in history.published.iter().enumerate() {
         let id = PublishId(number);
         let count = counts.get(&id).copied().unwrap_or(0);
-        if message.topic.starts_with('$') {
+        if message.topic.starts_with('$') && !message.topic.starts_with(OUTPUT_PREFIX) {
             ensure(count == 0, "rule_outputs", || {
                 format!("the filter `#` matched {message:?}")
             })?;

@@ -15,6 +15,7 @@ use crate::history::History;
 use crate::known_fault::Findings;
 use crate::plan::commit_settings;
 use crate::property::Excuses;
+use crate::system_clock::ClockSteps;
 use crate::trace::Trace;
 
 pub(super) const PARTITIONS: u16 = 8;
@@ -25,10 +26,10 @@ pub(super) const SESSION_WAIT: Duration = Duration::from_millis(1500);
 /// The largest number of core nodes that vote.
 pub(super) const VOTERS_MAX: usize = 5;
 
-/// The largest difference between two wall clocks.
+/// The largest difference between two wall clocks that have not stepped.
 pub(super) const CLOCK_SKEW_MS: u32 = 100;
 
-/// What the shared properties excuse in a cluster.
+/// What the shared properties excuse in a cluster whose clocks do not step.
 pub(super) const EXCUSES: Excuses = Excuses {
     is_cluster: true,
     has_small_queues: false,
@@ -138,6 +139,18 @@ pub struct ReplicatedStats {
     pub inherited_outputs: u64,
     /// Snapshots of which a disk held only a part for some time.
     pub partial_snapshots: u64,
+    /// Steps of a wall clock forwards.
+    pub forward_steps: u64,
+    /// Steps of a wall clock backwards.
+    pub backward_steps: u64,
+    /// Times that a shard found that the wall clock had jumped.
+    pub clock_jumps: u64,
+    /// Writes that found the send buffer of a slow link full.
+    pub full_send_buffers: u64,
+    /// Bulk messages that have crossed a slow link.
+    pub bulk_deliveries: u64,
+    /// Answers and deliveries that had to arrive in time beside a saturated link.
+    pub bystander_deadlines: u64,
 }
 
 #[expect(
@@ -184,6 +197,8 @@ pub(super) struct Context {
     pub(super) has_streams: bool,
     pub(super) loses_zones: bool,
     pub(super) damages_last_copies: bool,
+    pub(super) has_slow_link: bool,
+    pub(super) clock_steps: ClockSteps,
     /// Whether the delay between clean sessions is measured.
     pub(super) has_clean_traffic: bool,
     /// The silence after which gossip reports a node as down. After twice that, it forgets the node.
@@ -243,6 +258,8 @@ impl Context {
             has_rule: seed % 5 < 2,
             loses_zones: false,
             damages_last_copies: false,
+            has_slow_link: false,
+            clock_steps: ClockSteps::new(seed, seed % 11 >= 8),
             has_streams: seed % 7 < 2,
             has_clean_traffic: is_large || variant % 2 == 1,
             gossip_timeout,
@@ -259,15 +276,30 @@ impl Context {
         (self.machines, self.cores) = (machines, machines);
         (self.has_rule, self.has_streams) = (false, false);
         self.damages_last_copies = true;
+        self.clock_steps.disable();
+    }
+
+    pub(super) fn choose_slow_link(&mut self) {
+        let machines = self.rng.pick(&[3, 3, 4]);
+        (self.machines, self.cores) = (machines, machines);
+        (self.has_rule, self.has_streams) = (false, false);
+        self.has_slow_link = true;
+        self.clock_steps.disable();
     }
 
     pub(super) fn choose_permanent_fault(&mut self, seed: u64) {
         let fault = PermanentFault::of(seed);
         (self.permanent, self.faulty) = (Some(fault), fault.pick_machines(self));
+        self.clock_steps.disable();
         // The grace period is longer than the bound on progress.
         (self.will_grace_s, self.qos_max) = (7, Qos::ExactlyOnce);
         // The bound on latency assumes that an open link delivers.
         self.has_clean_traffic &= !matches!(fault, PermanentFault::LossyPaths(_));
+    }
+
+    /// The largest difference between two wall clocks.
+    pub(super) fn clock_skew(&self) -> Duration {
+        Duration::from_millis(CLOCK_SKEW_MS.into()) + self.clock_steps.size()
     }
 
     /// Whether most nodes work throughout the run.

@@ -17,6 +17,8 @@ const PAST: UnixMillis = UnixMillis(1_000_000);
 pub enum ReplicatedDefect {
     /// An action overlooks the buffer entries that a new leader has inherited.
     BufferEntriesLost,
+    /// The runtime tells the engines of a much larger step than the wall clock has made.
+    ClockStepMagnified,
     /// A node whose store was damaged does not declare that it has lost data.
     DamageUnreported,
     /// A new leader loads delayed messages with an earlier time.
@@ -33,6 +35,8 @@ pub enum ReplicatedDefect {
     IntactPartitionsImported,
     /// No link is written to while any node is down.
     LinksBlocked,
+    /// No other link of a shard is written to while the send buffer of one is full.
+    LinksWaitForSlowest,
     /// A new leader does not load the sequence numbers of producers.
     ProducersLost,
     /// A new leader takes all messages of a queue for settled.
@@ -67,8 +71,9 @@ pub enum ReplicatedDefect {
 
 impl ReplicatedDefect {
     /// Every defect.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 26] = [
         Self::BufferEntriesLost,
+        Self::ClockStepMagnified,
         Self::DamageUnreported,
         Self::DelayedEarly,
         Self::DelayedLost,
@@ -77,6 +82,7 @@ impl ReplicatedDefect {
         Self::ImportsNotAwaited,
         Self::IntactPartitionsImported,
         Self::LinksBlocked,
+        Self::LinksWaitForSlowest,
         Self::ProducersLost,
         Self::QueueBacklogLost,
         Self::QueueLimited,
@@ -112,6 +118,7 @@ impl ReplicatedDefect {
     pub(super) fn affects(self, context: &Context) -> bool {
         match self {
             Self::BufferEntriesLost => context.has_rule,
+            Self::ClockStepMagnified => !context.clock_steps.size().is_zero(),
             Self::DisconnectLost | Self::ProducersLost | Self::WillLost => context.has_qos2(),
             Self::StallsUneven => context.permanent == Some(PermanentFault::SlowCluster),
             Self::StallsUnreported | Self::WillGraceIgnored => {
@@ -129,6 +136,7 @@ impl ReplicatedDefect {
             | Self::GroupEntriesLost
             | Self::ImportsNotAwaited
             | Self::IntactPartitionsImported
+            | Self::LinksWaitForSlowest
             | Self::RetainedCopyLost
             | Self::RetainedQueryLost
             | Self::SessionEntriesLost

@@ -170,6 +170,7 @@ impl Schedule {
 
 impl World {
     pub(super) fn inject_fault(&mut self) {
+        self.step_clock();
         let (machines, context) = (self.nodes.len(), &mut self.context);
         let Some(target) = self.schedule.poll(machines, context) else {
             return;
@@ -216,6 +217,20 @@ impl World {
             self.roaming.note_absence(target, context.now, until);
         }
         self.apply_fault(fault, [target, other], until);
+    }
+
+    /// Sometimes steps a machine's wall clock, whether its node runs, is paused or is down.
+    fn step_clock(&mut self) {
+        let context = &mut self.context;
+        let Some((machine, step_ms)) = context.clock_steps.draw(context.machines, 2) else {
+            return;
+        };
+        let name = machine + 1;
+        context.log(format_args!(
+            "the clock of machine {name} steps by {step_ms} ms"
+        ));
+        context.stats.forward_steps += u64::from(step_ms > 0);
+        context.stats.backward_steps += u64::from(step_ms < 0);
     }
 
     /// Takes all replicas of one of the target's partitions from a healthy cluster, unless all of them vote.

@@ -125,7 +125,8 @@ impl CleanTraffic {
             }
             self.probers[to].poll(environment)?;
             for message in self.subscribers[to].poll(environment)? {
-                let is_merged = self.orders[to].check_delivery(to, message)?;
+                let skew = environment.context.clock_skew();
+                let is_merged = self.orders[to].check_delivery(to, message, skew)?;
                 environment.context.stats.merged += u64::from(is_merged);
                 for (_, path) in self.paths.iter_mut().filter(|(ends, _)| ends.1 == to) {
                     path.owed.remove(&message);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use shard_replication::{Endpoint, Member};
 use wire_message::{Instant, ShardId};
 
+use super::bottleneck::Bottleneck;
 use super::context::{Context, FAILOVER_TIMEOUT, machine_index};
 
 /// The longest delay of a segment, unless a fault hits its connection.
@@ -97,6 +98,8 @@ pub(super) struct Network {
     pub(super) responsive: Vec<Process>,
     /// The machine whose paths lose traffic.
     pub(super) loss: Option<(usize, Loss)>,
+    /// The path with limited bandwidth. It must be set before its first connection opens.
+    pub(super) bottleneck: Option<Bottleneck>,
     /// Since when a socket's segments have not arrived, by its ID and sending machine.
     hung: BTreeMap<(u64, usize), Instant>,
     /// Until when the loss holds back a socket's segments, by its sending machine and ID.
@@ -150,6 +153,9 @@ impl Network {
     }
 
     pub(super) fn send(&mut self, socket: &mut Socket, segment: Segment, context: &mut Context) {
+        if let Some(bottleneck) = self.bottleneck.as_mut().filter(|it| it.carries(socket)) {
+            return bottleneck.push((socket.other_end(), segment));
+        }
         let ends = [socket.local, socket.remote].map(|(it, _)| it.machine_index());
         match (self.loss.filter(|(it, _)| ends.contains(it)), &segment) {
             (Some((_, Loss::Random)), _) if context.rng.chance(100) => {
@@ -177,6 +183,12 @@ impl Network {
         due.push((socket.other_end(), segment));
     }
 
+    /// The bytes that a socket takes now.
+    pub(super) fn room(&self, socket: &Socket) -> usize {
+        let bottleneck = self.bottleneck.as_ref().filter(|it| it.carries(socket));
+        bottleneck.map_or(usize::MAX, |it| it.room(socket))
+    }
+
     /// Whether the injected loss holds back a segment that a machine has sent.
     pub(super) fn withholds(&self, machine: usize, now: Instant) -> bool {
         let mut sockets = self.withheld.range((machine, 0)..(machine + 1, 0));
@@ -194,6 +206,9 @@ impl Network {
         let cuts = self.cuts.len();
         self.cuts.retain(|_, until| now < *until);
         let mut due = self.in_transit.remove(&now).unwrap_or_default();
+        if let Some(bottleneck) = &mut self.bottleneck {
+            bottleneck.step(&mut due);
+        }
         if self.cuts.len() < cuts {
             self.stalled.append(&mut due);
             due = core::mem::take(&mut self.stalled);

@@ -26,6 +26,7 @@ use super::network::{Arrival, Network, Process, Socket};
 use crate::plan::IDLE_PER_MILLE;
 use crate::replicated::inbound::InboundLink;
 use crate::replicated::machine::{Machine, Start};
+use crate::system_clock::ShardClock;
 
 /// What survives a crash.
 #[derive(Default)]
@@ -87,7 +88,10 @@ pub(super) struct Node {
     pub(super) stores_maps: bool,
     /// If so, it says so in its heartbeats, and follows no map until one has registered it.
     has_lost_data: bool,
+    /// The wall clock without its steps.
     clock: WallClock,
+    /// By shard.
+    known_clocks: Vec<ShardClock>,
     /// Until when the controller's last reply excludes it.
     pub(super) excluded_until: Instant,
     /// Indexed by peer number.
@@ -107,11 +111,14 @@ impl Node {
         let settings = settings(context);
         let skew = i64::from(context.rng.between(0, CLOCK_SKEW_MS));
         let clock = WallClock::ahead_by(1_700_000_000_000 + skew + persisted.clock_error_ms);
+        let known = context
+            .clock_steps
+            .system_clock(process.machine_index(), clock);
         let start = Start {
             disk: Some(persisted.disk),
             is_in_cluster: true,
             shards: shards.into(),
-            clock,
+            clock: known,
             rng_seed: context.rng.number(),
         };
         let replication = ReplicationSettings {
@@ -141,6 +148,7 @@ impl Node {
             has_lost_data: persisted.has_lost_data
                 && !context.injects(ReplicatedDefect::DamageUnreported),
             clock,
+            known_clocks: vec![ShardClock::new(known, context.now); shards.into()],
             excluded_until: Instant::ZERO,
             peers: Vec::new(),
             map: None,
@@ -217,7 +225,7 @@ impl Node {
             let mut health = Health {
                 stalls: stalls.fold(Stalls::default(), Stalls::longest),
                 map_version: self.map.as_ref().map(|it| it.version()),
-                wall_ms: self.clock.at(now).0,
+                wall_ms: self.system_clock(context).at(now).0,
                 is_flapping: self.is_flapping(now),
                 lossy_paths: self.lossy_paths(now),
             };
@@ -251,6 +259,11 @@ impl Node {
         for engine in &mut self.machine.engines {
             engine.set_excluded(now < self.excluded_until);
         }
+    }
+
+    fn system_clock(&self, context: &Context) -> WallClock {
+        let machine = self.process.machine_index();
+        context.clock_steps.system_clock(machine, self.clock)
     }
 
     /// Whether it reads from its clients.
@@ -363,6 +376,7 @@ impl Node {
 
     fn turn(&mut self, id: ShardId, network: &mut Network, context: &mut Context) {
         let now = context.now;
+        self.check_wall_clock(id, context);
         for arrival in core::mem::take(&mut self.shards[id.index()].inbox) {
             self.receive(arrival, network, context);
         }
@@ -382,6 +396,21 @@ impl Node {
         self.shards[id.index()].wake_at = engine.next_timeout();
         self.push_to_links(now);
         self.flush(id, network, context);
+    }
+
+    fn check_wall_clock(&mut self, id: ShardId, context: &mut Context) {
+        let mut system = self.system_clock(context);
+        if context.injects(ReplicatedDefect::ClockStepMagnified) {
+            let error_ms = system.ahead_ms() - self.clock.ahead_ms();
+            system = WallClock::ahead_by(self.clock.ahead_ms() + 10 * error_ms);
+        }
+        let engine = &mut self.machine.engines[id.index()];
+        if let Some(clock) = self.known_clocks[id.index()].check(system, engine, context.now) {
+            let name = label(self.process.member.node);
+            context.log(format_args!("n{name} shard {id} has {clock:?}"));
+            context.stats.clock_jumps += 1;
+            context.history.clock_jumps.push(context.now);
+        }
     }
 
     fn push_to_links(&mut self, now: Instant) {

@@ -14,7 +14,7 @@ use wire_message::{Instant, Qos};
 
 use self::group::Group;
 use self::retained::Retained;
-use super::context::{CLOCK_SKEW_MS, Context};
+use super::context::Context;
 use super::logs::Logs;
 use crate::history::{History, PublishId, SessionId, Subscription, WillState};
 use crate::property::check_received;
@@ -209,8 +209,14 @@ impl Oracle {
     }
 
     /// Postpones the earliest expiry: the session was connected on its leader at `at` or later.
-    pub(super) fn renew_session(&mut self, session: SessionId, at: Instant, expiry_s: u32) {
-        let lifetime = Duration::from_millis(u64::from(expiry_s * 1000 - CLOCK_SKEW_MS));
+    pub(super) fn renew_session(
+        &mut self,
+        session: SessionId,
+        at: Instant,
+        expiry_s: u32,
+        context: &Context,
+    ) {
+        let lifetime = Duration::from_secs(expiry_s.into()).saturating_sub(context.clock_skew());
         self.expiries.insert(session, at + lifetime);
     }
 

@@ -26,7 +26,8 @@ use super::roaming::Roaming;
 use super::senders::Senders;
 use super::streams::Streams;
 use crate::client::Event;
-use crate::property;
+use crate::known_fault::KnownFault;
+use crate::property::{self, Excuses};
 use crate::violation::{Checked, Violation, ensure};
 
 const HEARTBEAT_MS: u64 = 100;
@@ -102,7 +103,8 @@ impl World {
         });
         let mut hosts: Vec<_> = hosts.collect();
         let mut initial_size = members.len();
-        if initial_size > REPLICAS && context.permanent.is_none() && context.rng.chance(300) {
+        let has_one_fault = context.permanent.is_some() || context.has_slow_link;
+        if initial_size > REPLICAS && !has_one_fault && context.rng.chance(300) {
             initial_size -= 1;
             hosts[initial_size].start_at = context.after(1000, 6000);
             context.stats.joins += 1;
@@ -257,10 +259,20 @@ impl World {
     }
 
     /// Checks that no client has got a wrong delivery so far.
-    fn check_deliveries(&self) -> Checked {
-        let history = &self.context.history;
-        property::check_deliveries(history, EXCUSES)?;
-        property::check_order(history, EXCUSES)
+    pub(super) fn check_deliveries(&mut self) -> Checked {
+        let excuses = Excuses {
+            clock_error: self.context.clock_skew(),
+            ..EXCUSES
+        };
+        let Context {
+            history, findings, ..
+        } = &mut self.context;
+        findings.record(
+            KnownFault::CatchUpReordersAfterClockJump,
+            property::check_across_clock_jumps(history, excuses),
+        );
+        property::check_deliveries(history, excuses)?;
+        property::check_order(history, excuses)
     }
 
     /// Runs the periodic anti-entropy once, after which all nodes must have all retained messages.

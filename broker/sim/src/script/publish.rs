@@ -44,6 +44,13 @@ impl Script {
         self.publish_as(topic, (qos, retain), context);
     }
 
+    /// Publishes a plain message with QoS 1, if there is room in the window.
+    pub(crate) fn publish_reading(&mut self, topic: String, context: &mut SimContext) {
+        let message = Published::new(topic, Qos::AtLeastOnce, 8);
+        let sent = self.client.publish(message, &mut context.recorder());
+        context.stats.published += u64::from(sent.is_some());
+    }
+
     fn publish_as(&mut self, topic: String, (qos, retain): (Qos, bool), context: &mut SimContext) {
         if !self.client.is_connected() {
             return;

@@ -214,19 +214,25 @@ impl World {
 
     /// Advances the clock by `time`, and runs every client, every shard and the store once.
     pub(super) fn round(&mut self, time: Duration, behavior: Behavior) -> Checked {
-        self.context.now = self.context.now + time;
-        for index in 0..self.clients.len() {
-            self.step_client(index, behavior)?;
-        }
-        for driver in &mut self.drivers {
-            driver.turn(&mut self.context)?;
-        }
+        self.round_without_store(time, behavior)?;
         if let Some(storage) = &mut self.context.storage {
             for _ in 0..STORE_STEPS_PER_ROUND {
                 if !storage.step() {
                     break;
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::round`], while the disk is busy.
+    pub(super) fn round_without_store(&mut self, time: Duration, behavior: Behavior) -> Checked {
+        self.context.now = self.context.now + time;
+        for index in 0..self.clients.len() {
+            self.step_client(index, behavior)?;
+        }
+        for driver in &mut self.drivers {
+            driver.turn(&mut self.context)?;
         }
         Ok(())
     }

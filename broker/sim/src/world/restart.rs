@@ -98,10 +98,10 @@ impl World {
         }
         let shards = context.plan.shards;
         context.rings = Rings::new(shards, context.plan.ring_entries, context.plan.ring_delay);
+        let (clock, seed) = (context.system_clock(), context.plan.seed);
         if let Some(store) = &mut context.plan.store {
             store.reseed(context.rng.number());
-            let (process, seed) = (&context.process, context.plan.seed);
-            let storage = Storage::open(disk, store.clone(), shards, process, seed)?;
+            let storage = Storage::open(disk, store.clone(), shards, clock, seed)?;
             context.storage = Some(storage);
         }
         let process = context.process;

@@ -10,7 +10,7 @@ use wire_mqtt::ReasonCode;
 use crate::client::{self, ConnectOptions, Event};
 use crate::history::{Ending, PublishId, Published, SessionId, WillState};
 use crate::replicated::context::{
-    CLOCK_SKEW_MS, Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, machine_index,
+    Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, machine_index,
 };
 use crate::replicated::network::{Loss, MTU};
 use crate::replicated::node_client::{Abandoned, Environment, NodeClient, session};
@@ -350,7 +350,8 @@ impl Device {
             // Its own earlier CONNECT has arrived, which is an ordinary takeover too.
             self.stray_connects.remove(0);
         } else if is_reported || is_at_leader {
-            let grace = Duration::from_millis((context.will_grace_s * 1000 - CLOCK_SKEW_MS).into());
+            let grace = Duration::from_secs(context.will_grace_s.into())
+                .saturating_sub(context.clock_skew());
             let is_faulty = |it: Leader| context.faulty.contains(&machine_index(it.member.node));
             self.deferred.push(DeferredWill {
                 will,

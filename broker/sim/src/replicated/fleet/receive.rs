@@ -74,6 +74,7 @@ impl Script {
             session.expect("it is connected"),
             at,
             self.connection.expiry_s,
+            environment.context,
         );
         if let Some(will) = self.connection.will {
             oracle.renew_will(

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use wire_message::{Instant, Qos};
 
 use crate::history::PublishId;
-use crate::replicated::context::CLOCK_SKEW_MS;
 use crate::violation::{Violation, ensure};
 
 /// The messages for one subscriber.
@@ -54,18 +53,18 @@ impl Order {
         }
     }
 
-    /// Returns whether the message is one of a backlog.
+    /// Returns whether the message is one of a backlog. Backlogs are merged by wall clocks, which differ by up to `skew`.
     pub(super) fn check_delivery(
         &mut self,
         machine: usize,
         message: PublishId,
+        skew: Duration,
     ) -> Result<bool, Violation> {
         let Some(sent) = self.messages.get(&message) else {
             return Ok(false);
         };
         let newest = self.newest.entry(sent.qos).or_insert(message);
         *newest = message.max(*newest);
-        let skew = Duration::from_millis(CLOCK_SKEW_MS.into());
         let is_overtaken = |at: Instant| at + skew < self.messages[newest].at;
         ensure(
             !sent.acknowledged_at.is_some_and(is_overtaken),

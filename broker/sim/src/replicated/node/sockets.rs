@@ -7,7 +7,7 @@ use wire_message::{Instant, ShardId};
 use super::Node;
 use crate::replicated::context::{Context, label};
 use crate::replicated::defect::ReplicatedDefect;
-use crate::replicated::network::{Arrival, Network, Process, Role, Segment, Socket};
+use crate::replicated::network::{Arrival, MTU, Network, Process, Role, Segment, Socket};
 
 /// Bytes that are written to a socket at once.
 const WRITE_BYTES: usize = 64 << 10;
@@ -191,11 +191,20 @@ impl Node {
         let mut sockets = core::mem::take(&mut self.shards[id.index()].sockets);
         let are_links_blocked = context.injects(ReplicatedDefect::LinksBlocked)
             && network.responsive.len() < context.machines;
+        let waits_for_slowest = context.injects(ReplicatedDefect::LinksWaitForSlowest)
+            && sockets.iter().any(|it| network.room(it) < MTU);
         for socket in &mut sockets {
-            if are_links_blocked && socket.role == Role::Outbound {
+            let room = network.room(socket);
+            let is_blocked = are_links_blocked || waits_for_slowest && room >= MTU;
+            if is_blocked && socket.role == Role::Outbound {
                 continue;
             }
-            let bytes = self.output(socket, limit, context.now);
+            if room == 0 {
+                context.stats.full_send_buffers += 1;
+                self.shards[id.index()].wake_at = Some(context.now);
+                continue;
+            }
+            let bytes = self.output(socket, limit.min(room), context.now);
             if !bytes.is_empty() {
                 network.send(socket, Segment::Data(bytes), context);
             }
