@@ -6,6 +6,9 @@ use wire_mqtt::{Connect, Packet, PacketId, Publish, Version};
 use crate::context::SimContext;
 use crate::links::LinkId;
 
+/// The payload of its messages. Three bytes are too short to be mistaken for a message number.
+pub(crate) const FAULTY_PAYLOAD: &[u8] = b"bad";
+
 /// A client without session state.
 #[derive(Debug, Default)]
 pub(crate) struct FaultyClient {
@@ -131,8 +134,7 @@ impl FaultyClient {
     fn publish(&mut self, number: usize, packet_id: u16, qos: Qos) {
         let topic = format!("vandal/{number}");
         let topic = TopicRef::new(&topic).expect("the simulator's topics are valid");
-        // Three bytes are too short to be mistaken for a message number.
-        let mut publish = Publish::new(topic, b"bad");
+        let mut publish = Publish::new(topic, FAULTY_PAYLOAD);
         publish.qos = qos;
         publish.packet_id = PacketId::new(packet_id);
         let packet = Packet::Publish(publish);

@@ -5,6 +5,7 @@ use wire_message::Qos;
 use wire_mqtt::{PacketId, PacketType, ReasonCode, Version};
 
 use super::{Arrival, Client, Connection, Event, Recorder};
+use crate::faulty_client::FAULTY_PAYLOAD;
 use crate::history::{Delivery, History, PublishId};
 use crate::violation::{Checked, Violation, ensure};
 
@@ -201,7 +202,7 @@ impl Client {
         let step_s = history.clock_step.as_millis().div_ceil(1000);
         let longest_s = |expiry_s| u128::from(expiry_s) + step_s;
         let is_intact = match arrival.message.zip(message) {
-            None => arrival.payload.is_empty() || self.reads_stream,
+            None => matches!(&*arrival.payload, b"" | FAULTY_PAYLOAD) || self.reads_stream,
             Some((id, message)) => {
                 message.payload(id) == arrival.payload
                     && (message.topic == arrival.topic || self.reads_stream)
