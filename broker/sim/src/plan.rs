@@ -184,7 +184,7 @@ impl Plan {
 
     /// Whether an action drains the buffer of the rules. In the other runs with rules, every output stays in it.
     pub(crate) fn has_action(&self) -> bool {
-        let is_drawn = matches!(self.seed % 15, 1 | 5 | 11);
+        let is_drawn = matches!(self.seed % 15, 5 | 6 | 11);
         let is_needed = |defect| defect == Defect::ConfirmedEarly;
         self.store.is_some() && self.defect.map_or(is_drawn, is_needed)
     }

@@ -259,7 +259,7 @@ impl Context {
             loses_zones: false,
             damages_last_copies: false,
             has_slow_link: false,
-            clock_steps: ClockSteps::new(seed, seed % 11 >= 8),
+            clock_steps: ClockSteps::new(seed, matches!(seed % 11, 4 | 8 | 9)),
             has_streams: seed % 7 < 2,
             has_clean_traffic: is_large || variant % 2 == 1,
             gossip_timeout,
