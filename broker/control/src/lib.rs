@@ -56,7 +56,7 @@ pub use cluster::{
     PartitionsView, RefusedNode, TlsFailure, Unready, find_older_node, read_seeds,
     set_aside_damaged_tables,
 };
-pub use cluster_link::{FeatureLevel, NodeId};
+pub use cluster_link::NodeId;
 pub use control::{Control, ControlSettings, StartError};
 pub use files::{REWRITTEN_BYTES_MAX, append_private, write_private};
 pub use http::{CorsPolicy, HttpConnection};

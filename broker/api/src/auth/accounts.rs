@@ -200,7 +200,7 @@ pub(crate) struct StoredKey {
     pub(crate) enable: bool,
     pub(crate) role: String,
     pub(crate) scopes: Vec<String>,
-    /// Omitted for an operator's key. A release without tenant keys refuses a document that has it.
+    /// Omitted for an operator's key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) tenant: Option<String>,
     pub(crate) expired_at: String,

@@ -212,7 +212,6 @@ impl FromStr for KeyLine {
             None => hash(secret.as_bytes()),
         };
         let role = fields.next().filter(|role| !role.is_empty());
-        // A release without tenant keys refuses such a role.
         let (role, tenant) = match role.and_then(|role| role.split_once('@')) {
             Some((role, tenant)) => (Some(role), Some(tenant)),
             None => (role, None),

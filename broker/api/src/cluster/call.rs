@@ -264,7 +264,7 @@ pub(super) struct NodeResponse {
     pub(super) status: StatusCode,
     /// Null if there is no body.
     pub(super) json: Value,
-    /// The partitions that the node has served meanwhile, if it has listed them.
+    /// The partitions that the node has served meanwhile. Empty if it has listed none.
     pub(super) served: BTreeSet<u16>,
 }
 

@@ -198,7 +198,6 @@ def test_a_tenant_follows_and_withdraws_only_its_own_commands(broker):
 @pytest.mark.cluster
 def test_in_a_cluster_commands_outlive_the_node_of_their_device(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle)
-    until(lambda: all(ok(it, "GET", "/cluster")["features"]["level"] >= 4 for it in nodes), "the level has risen")
     sleep(nodes[0])
     commands = [send(node, str(number)) for number, node in enumerate(nodes * 2)]
     for node, command in zip(nodes, commands, strict=False):

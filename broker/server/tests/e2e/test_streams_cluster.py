@@ -70,7 +70,6 @@ def test_nothing_acknowledged_is_lost_with_a_machine(start, tmp_path, idle):
 @pytest.mark.stable_cluster
 def test_dead_letters_and_refusals_cross_nodes(start, tmp_path, idle):
     nodes = form(start, tmp_path, idle)
-    until(lambda: all(ok(it, "GET", "/cluster")["features"]["level"] >= 2 for it in nodes), "the level rises")
     for name in range(4):
         path, node = f"/queue/q{name}", nodes[name % 3]
         declare(node, "queue", f"q{name}", f"t{name}/#", max_deliveries=1, limits={"max_shard_message_count": 4})

@@ -75,10 +75,8 @@ impl BrokerHandle {
         if limited.is_empty() {
             return;
         }
-        let mut answers = Vec::<BTreeMap<Box<str>, u64>>::new();
-        if self.level_needed_for_tenants().is_none() {
-            answers = Peers::of(self).ask(DELAYED, &(), READ_TIMEOUT).await;
-        }
+        let answers: Vec<BTreeMap<Box<str>, u64>> =
+            Peers::of(self).ask(DELAYED, &(), READ_TIMEOUT).await;
         for (name, tenant) in limited {
             tenant.set_delayed_elsewhere(answers.iter().filter_map(|it| it.get(name)).sum());
         }
