@@ -165,6 +165,7 @@ impl Client {
         let link = to.history.begin_connection(Some(self.number));
         let will = options.will.take().map(|(mut will, delay_s)| {
             (will.publisher, will.will) = (self.number, Some(WillState::Open));
+            will.since = to.now;
             (to.history.publish(will), delay_s)
         });
         to.history.connection(link).will = will;

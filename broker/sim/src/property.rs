@@ -1,7 +1,7 @@
 //! The properties of a history, one per file.
 //!
-//! Standalone and cluster runs share [`check_deliveries`], [`check_order`], [`check_received`] and [`check_retained`]. The others need the pipes, rings and
-//! counters of a standalone run; `replicated/oracle` has those that need the logs and maps of a cluster.
+//! Standalone and cluster runs share [`check_deliveries`], [`check_order`], [`check_received`], [`check_retained`] and the checks of wills.
+//! The others need the pipes, rings and counters of a standalone run; `replicated/oracle` has those that need the logs and maps of a cluster.
 //!
 //! Only the settings, the injected faults and what clients saw can excuse anything. Where they excuse a loss, the broker must also
 //! have counted it.

@@ -14,7 +14,7 @@
 //! A *stored* client or subscription has a persistent session; a *clean* one does not. A *probe* is a message that is
 //! published after the faults, to check that service has returned.
 //!
-//! Each workload is a script of the one client, so the properties of `crate::property` hold for all of them. A cluster adds these:
+//! Each workload is a script of the one client, so the shared properties of `crate::property` apply to it. A cluster adds these:
 //!
 //! | Property | Meaning |
 //! | --- | --- |
@@ -148,6 +148,13 @@ pub fn run_slow_link(seed: u64, with_trace: bool) -> ReplicatedRun {
     let mut context = Context::new(seed, with_trace);
     context.choose_slow_link();
     run(context)
+}
+
+/// What the known faults violate in a seed of [`run_last_copies`].
+pub(crate) fn last_copies_findings(seed: u64) -> Findings {
+    let mut context = Context::new(seed, false);
+    context.choose_last_copies();
+    findings(context)
 }
 
 /// What the known faults violate in a seed of [`run_slow_link`].

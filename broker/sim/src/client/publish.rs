@@ -45,6 +45,7 @@ impl Client {
             other => other.expect("the packet is valid"),
         };
         (message.publisher, message.session) = (self.number, self.session);
+        message.since = to.now;
         to.history.publish(message);
         to.history.expect(id);
         connection.record_transmission(id, to);

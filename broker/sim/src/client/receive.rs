@@ -6,7 +6,7 @@ use wire_mqtt::{PacketId, PacketType, ReasonCode, Version};
 
 use super::{Arrival, Client, Connection, Event, Recorder};
 use crate::faulty_client::FAULTY_PAYLOAD;
-use crate::history::{Delivery, History, PublishId};
+use crate::history::{Delivery, History, PublishId, Published};
 use crate::violation::{Checked, Violation, ensure};
 
 /// A packet that does not borrow from the input.
@@ -201,8 +201,11 @@ impl Client {
         // A stored expiry is a wall time, so a step backwards prolongs it.
         let step_s = history.clock_step.as_millis().div_ceil(1000);
         let longest_s = |expiry_s| u128::from(expiry_s) + step_s;
+        let clears = |it: &Published| it.payload_bytes == 0 && it.topic == arrival.topic;
         let is_intact = match arrival.message.zip(message) {
-            None => matches!(&*arrival.payload, b"" | FAULTY_PAYLOAD) || self.reads_stream,
+            None if self.reads_stream => arrival.offset.is_none(),
+            None if arrival.payload.is_empty() => history.published.iter().any(clears),
+            None => arrival.payload == FAULTY_PAYLOAD,
             Some((id, message)) => {
                 message.payload(id) == arrival.payload
                     && (message.topic == arrival.topic || self.reads_stream)

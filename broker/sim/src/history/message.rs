@@ -73,6 +73,8 @@ pub(crate) struct Published {
     pub(crate) expiry_s: Option<u32>,
     /// Seconds after which it is published.
     pub(crate) delay_s: Option<u32>,
+    /// When its client first encoded it, as a PUBLISH or within CONNECT.
+    pub(crate) since: Instant,
     /// When it was sent; more than once after reconnecting.
     pub(crate) transmissions: Vec<Transmission>,
     /// When an engine last consumed it. Only standalone runs know that.
@@ -84,7 +86,7 @@ pub(crate) struct Published {
 }
 
 impl Published {
-    /// A plain message that has not been sent. The client that sends it fills in its publisher.
+    /// A plain message that has not been sent. The client that sends it fills in its publisher and the time.
     pub(crate) fn new(topic: impl Into<String>, qos: Qos, payload_bytes: usize) -> Self {
         Self {
             publisher: ClientNumber(0),
@@ -97,6 +99,7 @@ impl Published {
             has_properties: false,
             expiry_s: None,
             delay_s: None,
+            since: Instant::ZERO,
             transmissions: Vec::new(),
             accepted: None,
             acknowledged: None,

@@ -13,7 +13,7 @@ pub(super) fn check(history: &History, clock_error: Duration) -> Checked {
         let Some(id) = delivery.message else { continue };
         let message = history.message(id);
         if let Some(delay_s) = message.delay_s {
-            let waited = delivery.at.since(message.transmissions[0].at) + clock_error;
+            let waited = delivery.at.since(message.since) + clock_error;
             ensure(waited.as_secs() >= u64::from(delay_s), "delayed", || {
                 format!("{id} is early")
             })?;

@@ -1,5 +1,7 @@
 //! QoS 2 messages are never duplicated, despite faults; others only where MQTT allows it.
 //!
+//! In a cluster, a stored session may get any message below QoS 2 again. The readers of streams and queues have properties of their own.
+//!
 //! Source: \[v5 4.3.3-7\] to \[v5 4.3.3-12\], \[v311 4.3.3-2\], \[v5 4.4.0-1\] (resent only after
 //! reconnecting), \[v5 3.3.1-1\] (with DUP), \[v5 3.3.1-3\], \[v5 4.3.1-1\].
 

@@ -57,7 +57,7 @@ fn check_pairs(history: &History, excuses: Excuses, across_jumps: bool) -> Check
                 delivery.qos,
             );
             let before = last.insert(stream, (id, delivery));
-            let under_way = message.transmissions[0].at..=delivery.at;
+            let under_way = message.since..=delivery.at;
             let has_jumped = history.clock_jumps.iter().any(|it| under_way.contains(it));
             if across_jumps != (has_jumped && !session.is_stored) {
                 continue;

@@ -16,6 +16,10 @@ use crate::violation::{Checked, ensure};
 
 /// Checks the deliveries of a subscriber that began after all others had stopped publishing.
 pub(crate) fn check(history: &History, probe: &Session) -> Checked {
+    let is_subscribed = probe.subscriptions.iter().any(|it| it.granted.is_some());
+    ensure(is_subscribed, "liveness", || {
+        format!("{} gets no SUBACK", probe.client_id)
+    })?;
     let is_wanted = |topic: &&str| probe.subscriptions.iter().any(|it| it.matches(topic));
     let topics: BTreeSet<&str> = history
         .published

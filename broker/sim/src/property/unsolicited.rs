@@ -1,4 +1,4 @@
-//! Every delivery matches a subscription, respects its QoS and carries its identifier.
+//! Every delivery matches a subscription, has its QoS and carries its identifier.
 //!
 //! Source: \[v5 3.10.4-2\], \[v5 3.8.3-3\] (No Local), \[v5 3.8.4-8\], \[v5 3.3.4-2\] to
 //! \[v5 3.3.4-5\] (identifiers), \[v5 3.3.1-12\] and \[v5 3.3.1-13\] (RETAIN), \[v311 3.3.1-9\].
@@ -52,6 +52,12 @@ fn check_one(history: &History, session: &Session, delivery: &Delivery) -> Check
     let most = granted.min(sent_qos);
     ensure(delivery.qos <= most, "unsolicited", || {
         format!("{client:?}: {delivery:?} above {most:?}")
+    })?;
+    // A message that has moved within a group may have passed a member with a lower QoS.
+    let least = possible.iter().map(|one| one.qos.min(sent_qos)).min();
+    let is_kept = Some(delivery.qos) >= least || message.is_none() || session.is_member();
+    ensure(is_kept, "unsolicited", || {
+        format!("{client:?}: {delivery:?} below {least:?}")
     })?;
     let known: BTreeSet<u32> = possible.iter().filter_map(|one| one.identifier).collect();
     let is_known = delivery

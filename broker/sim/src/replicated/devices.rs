@@ -9,13 +9,13 @@ use core::time::Duration;
 
 use shard_replication::PartitionId;
 
-use self::device::{Device, Role};
+use self::device::{Device, Role, WILL_TOPIC};
 use super::context::{Context, FAILOVER_TIMEOUT, PARTITIONS};
 use super::node::Node;
 use super::node_client::Environment;
 use crate::history::History;
-use crate::property::{check_received, check_wills};
-use crate::violation::Checked;
+use crate::property::check_wills;
+use crate::violation::{Checked, ensure};
 
 /// The longest time without a round trip while a healthy majority exists. Stalled commits take three
 /// failover timeouts to detect, and the simulator delays commands and maps by up to two.
@@ -83,9 +83,17 @@ impl Devices {
     /// Checks that the monitor has the will of each device that is gone, and of none that has returned or sent DISCONNECT.
     pub(super) fn check_wills(&self, history: &History) -> Checked {
         check_wills(history)?;
-        let monitor = self.clients.first().and_then(Device::session);
-        monitor.map_or(Ok(()), |it| {
-            check_received(history, &history.sessions[it.0])
-        })
+        let wills = history.messages().filter(|(_, it)| it.topic == WILL_TOPIC);
+        wills
+            .filter(|(_, it)| it.is_certain())
+            .try_for_each(|(id, _)| {
+                let has_arrived = history
+                    .sessions
+                    .iter()
+                    .any(|it| it.arrived.contains_key(&id));
+                ensure(has_arrived, "wills", || {
+                    format!("the monitor misses {id} on {WILL_TOPIC}")
+                })
+            })
     }
 }

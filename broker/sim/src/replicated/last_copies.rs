@@ -8,7 +8,8 @@ use self::workload::{Goal, Workload};
 use super::context::{EXCUSES, NEVER, label};
 use super::logs::check_store;
 use super::world::World;
-use crate::property::check_deliveries;
+use crate::known_fault::KnownFault;
+use crate::property::{check_deliveries, check_order};
 use crate::violation::Checked;
 
 /// The time within which each step of the run must be complete.
@@ -43,7 +44,12 @@ impl<'a> LastCopies<'a> {
         for node in self.world.nodes.iter().flatten() {
             check_store(node.process.member.node, node.machine.image())?;
         }
-        check_deliveries(&self.world.context.history, EXCUSES)?;
+        let context = &mut self.world.context;
+        check_deliveries(&context.history, EXCUSES)?;
+        let order = check_order(&context.history, EXCUSES);
+        context
+            .findings
+            .record(KnownFault::ImportReordersQueue, order);
         self.world.balance.check(&self.world.nodes)
     }
 

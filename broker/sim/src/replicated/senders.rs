@@ -10,6 +10,7 @@ use wire_message::{Instant, Qos};
 
 use super::context::Context;
 use super::defect::ReplicatedDefect;
+use super::machine::ConnectionId;
 use super::node_client::{Abandoned, Environment, NodeClient, session};
 use super::world::running;
 use crate::client::Event;
@@ -112,24 +113,20 @@ impl Senders {
 
     fn publish(&mut self, number: usize, environment: &mut Environment<'_>) {
         let script = &mut self.scripts[number];
-        let void = self
-            .void
-            .iter()
-            .map(|it| self.values[it])
-            .find(|it| it.0 == number);
-        let repeated = void.filter(|it| {
-            it.1 + 1 < script.value
-                && environment
-                    .context
-                    .injects(ReplicatedDefect::VoidPublishRepeated)
-        });
         // A larger value has more digits.
         let bytes = 12 + script.value.to_string().len();
         let message = Published::new(TOPIC, Qos::AtLeastOnce, bytes);
         if let Some(id) = script.client.publish(message, environment) {
-            self.values
-                .insert(id, repeated.unwrap_or((number, script.value)));
-            self.void.extend(repeated.map(|_| id));
+            self.values.insert(id, (number, script.value));
+            let void = self.void.iter().find(|it| self.values[it].0 == number);
+            if let Some(void) = void.filter(|it| self.values[it].1 + 1 < script.value)
+                && environment
+                    .context
+                    .injects(ReplicatedDefect::VoidPublishRepeated)
+                && environment.context.history.message(*void).payload_bytes == bytes
+            {
+                replace_payload(&mut script.client, *void, environment);
+            }
         }
         script.act_at = environment.context.after(50, 400);
     }
@@ -182,5 +179,23 @@ impl Senders {
             *latest = value.max(*latest);
         }
         Ok(())
+    }
+}
+
+/// Sends the PUBLISH that a client has just encoded with the payload of an earlier message of the same size.
+fn replace_payload(client: &mut NodeClient, earlier: PublishId, environment: &mut Environment<'_>) {
+    let payload = environment
+        .context
+        .history
+        .message(earlier)
+        .payload(earlier);
+    let node = running(environment.nodes, client.node());
+    if let Some((node, connection)) = node.zip(client.connection.as_mut()) {
+        let socket = ConnectionId(connection.link.0);
+        connection.flush(|bytes| {
+            let packet = [&bytes[..bytes.len() - payload.len()], &payload].concat();
+            node.machine.send(socket, &packet, environment.context.now);
+            bytes.len()
+        });
     }
 }

@@ -240,7 +240,11 @@ impl World {
         loop {
             for reader in &mut readers {
                 let environment = &mut self.cluster();
-                if let [Event::Connected { .. }] = reader.poll(environment)?.0[..] {
+                let (events, has_ended) = reader.poll(environment)?;
+                ensure(!has_ended, "liveness", || {
+                    format!("{} is closed", reader.id)
+                })?;
+                if let Some(Event::Connected { .. }) = events.first() {
                     reader.subscribe(&["$retained/#"], Qos::AtMostOnce, environment);
                 }
                 reader.flush(environment.nodes, environment.context.now);
@@ -248,7 +252,7 @@ impl World {
             self.advance(HEARTBEAT_MS)?;
             let history = &self.context.history;
             let result = readers.iter().try_for_each(|reader| {
-                let session = reader.session.filter(|_| reader.has_no_work());
+                let session = reader.session;
                 let text = || Violation::new("liveness", format!("{} is not served", reader.id));
                 property::check_retained(history, &history.sessions[session.ok_or_else(text)?.0])
             });

@@ -8,7 +8,7 @@ use wire_message::{Instant, Qos};
 use wire_mqtt::ReasonCode;
 
 use crate::client::{self, ConnectOptions, Event};
-use crate::history::{Ending, PublishId, Published, SessionId, WillState};
+use crate::history::{Ending, PublishId, Published, WillState};
 use crate::replicated::context::{
     Context, FAILOVER_TIMEOUT, PARTITIONS, SESSION_WAIT, machine_index,
 };
@@ -19,7 +19,7 @@ use crate::replicated::world::running;
 use crate::violation::{Checked, ensure};
 
 /// No wildcard of the other clients matches it.
-const WILL_TOPIC: &str = "$device/will";
+pub(super) const WILL_TOPIC: &str = "$device/will";
 
 /// A delayed message follows the copy of its publisher's will to their partition, so its PUBACK shows that the copy is committed.
 const BARRIER_TOPIC: &str = "$device/none";
@@ -131,7 +131,13 @@ impl Device {
         {
             self.stray_connects.push(now + STRAY_CONNECT_LIFE);
         }
+        let had = self.client.session;
         let (events, has_ended) = self.client.poll(environment)?;
+        ensure(
+            had.is_none() || had == self.client.session,
+            "session",
+            || format!("{} lost its session", self.client.id),
+        )?;
         for event in events {
             self.handle(event, &mut connection, environment);
         }
@@ -192,10 +198,6 @@ impl Device {
             let (id, partition) = (&self.client.id, self.client.partition().0);
             format!("{id} in p{partition} has made no progress for {bound:?}")
         })
-    }
-
-    pub(super) fn session(&self) -> Option<SessionId> {
-        self.client.session
     }
 
     pub(super) const fn is_clean(&self) -> bool {
@@ -327,7 +329,6 @@ impl Device {
         let is_gone = self.is_clean() || self.role == Role::Vanishing && context.has_faults;
         if is_gone && connection.is_confirmed {
             context.history.set_will(will, WillState::Due);
-            context.history.expect(will);
         }
         if let Role::Clean(machine) = self.role {
             context.stats.clean_wills += u64::from(connection.is_confirmed);

@@ -42,7 +42,7 @@ impl Script {
     fn accepted(&mut self, id: PublishId, environment: &mut Environment<'_>) -> Checked {
         let (context, host) = (&mut *environment.context, self.client.host());
         let message = context.history.message(id);
-        let sent_at = message.transmissions[0].at;
+        let sent_at = message.since;
         if message.qos == Qos::ExactlyOnce {
             environment.schedule.observe(Trigger::Pubrec, host);
             environment
@@ -146,8 +146,7 @@ impl Script {
             Some((Request::Unsubscribe(filter), _)) => Some(filter),
             _ => None,
         };
-        let sent = context.history.message(id).transmissions.first();
-        if sent.map(|it| it.at) <= self.connection.connected_at {
+        if Some(context.history.message(id).since) <= self.connection.connected_at {
             return Ok(());
         }
         environment

@@ -119,7 +119,10 @@ impl Device {
                 ensure(!arrival.is_repeated || !is_drained, "returned", || {
                     format!("{} gets {:?} again", self.name(), arrival.message)
                 })?;
-            } else if let Event::Subscribed { .. } = event {
+            } else if let Event::Subscribed { has_failed } = event {
+                ensure(!has_failed, "liveness", || {
+                    format!("{} is refused", self.name())
+                })?;
                 self.session = Session::Subscribed;
             } else {
                 continue;
@@ -202,7 +205,9 @@ impl Workload {
             device.step(self.is_drained, environment)?;
         }
         for Publisher { peer, publish_at } in &mut self.publishers {
-            peer.exchange(session(false), environment)?;
+            let events = peer.exchange(session(false), environment)?;
+            let accepted = events.iter().filter(|it| matches!(it, Event::Accepted(_)));
+            environment.context.stats.obligations += accepted.count() as u64;
             let (client, context) = (&mut peer.client, &mut *environment.context);
             let is_idle = client.is_connected() && client.outbound.is_empty();
             if self.publishes && is_idle && context.now >= *publish_at {
