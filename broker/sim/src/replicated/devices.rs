@@ -81,7 +81,7 @@ impl Devices {
     }
 
     /// Checks that the monitor has the will of each device that is gone, and of none that has returned or sent DISCONNECT.
-    pub(super) fn check_wills(&self, history: &History) -> Checked {
+    pub(super) fn check_wills(history: &History) -> Checked {
         check_wills(history)?;
         let wills = history.messages().filter(|(_, it)| it.topic == WILL_TOPIC);
         wills

@@ -165,7 +165,7 @@ impl World {
         }
         self.wait_for(deadline, |it| {
             it.devices.check_stopped()?;
-            it.devices.check_wills(&it.context.history)?;
+            Devices::check_wills(&it.context.history)?;
             property::check_open_wills(&it.context.history)
         })?;
         self.check_presence()?;
@@ -206,7 +206,7 @@ impl World {
         }
         if self.context.has_healthy_majority() {
             self.wait_for(self.context.now + RECOVERY, |it| {
-                it.devices.check_wills(&it.context.history)
+                Devices::check_wills(&it.context.history)
             })?;
         }
         self.check_exclusions(fault)?;
