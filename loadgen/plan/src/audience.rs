@@ -56,9 +56,9 @@ struct Lists {
     ids: Vec<EntryId>,
 }
 
-/// Subscriptions with equal filter, QoS and retained flag form one entry. Shared groups ignore the
+/// Subscriptions with equal tenant, filter, QoS and retained flag form one entry. Shared groups ignore the
 /// QoS.
-type Key = (String, Option<Qos>, bool);
+type Key = (String, String, Option<Qos>, bool);
 
 impl Audience {
     /// Computes the audience of a validated plan.
@@ -259,14 +259,22 @@ fn entries(plan: &Plan, run: RunId, topics: &Topics) -> Result<Vec<Entry>, PlanE
     for group in &plan.groups {
         for subscription in &group.subscribe {
             // A constant filter is evaluated once for the whole group.
-            let (step, count) = if subscription.filter.is_constant() {
+            let (step, count) = if group.is_uniform(subscription) {
                 (group.clients, 1)
             } else {
                 (1, usize::MAX)
             };
             for variables in group.template_contexts(run, plan.seed).take(count) {
                 let text = subscription.filter.text(&variables);
-                let Some(at) = find(subscription, &text, topics, &mut found, &mut entries)? else {
+                let tenant = group.tenant_of(&variables);
+                let Some(at) = find(
+                    subscription,
+                    (&tenant, &text),
+                    topics,
+                    &mut found,
+                    &mut entries,
+                )?
+                else {
                     continue;
                 };
                 let entry = &mut entries[at];
@@ -280,10 +288,10 @@ fn entries(plan: &Plan, run: RunId, topics: &Topics) -> Result<Vec<Entry>, PlanE
     Ok(entries)
 }
 
-/// Finds or creates the entry for filter `text`; `None` if it matches no stream.
+/// Finds or creates the entry for a tenant's filter `text`; `None` if it matches no stream.
 fn find(
     subscription: &Subscription,
-    text: &str,
+    (tenant, text): (&str, &str),
     topics: &Topics,
     found: &mut BTreeMap<Key, Option<usize>>,
     entries: &mut Vec<Entry>,
@@ -297,11 +305,16 @@ fn find(
         FilterTarget::Shared(_, filter) => (filter, true),
     };
     let qos = (!shared).then_some(subscription.qos);
-    let key = (text.to_owned(), qos, subscription.retained);
+    let key = (
+        tenant.to_owned(),
+        text.to_owned(),
+        qos,
+        subscription.retained,
+    );
     if let Some(&at) = found.get(&key) {
         return Ok(at);
     }
-    let streams = topics.matching(filter);
+    let streams = topics.matching(tenant, filter);
     let at = (!streams.is_empty()).then_some(entries.len());
     if at.is_some() {
         entries.push(Entry {

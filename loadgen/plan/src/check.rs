@@ -182,6 +182,12 @@ fn check_group(group: &Group) -> Result<(), PlanError> {
             !will.topic.has_sequence(),
             "a will topic cannot contain ${s}",
         )?;
+        let is_valid = !will.birth || (will.qos == Qos::AtLeastOnce && will.delay_s == 0);
+        require(
+            group,
+            is_valid,
+            "a birth message needs a will with QoS 1 and no delay",
+        )?;
     }
     let has_sequence = group.subscribe.iter().any(|of| of.filter.has_sequence());
     require(group, !has_sequence, "a filter cannot contain ${s}")?;
@@ -190,6 +196,14 @@ fn check_group(group: &Group) -> Result<(), PlanError> {
         Reading::BytesPerSecond(0) | Reading::MessagesPerSecond(0)
     );
     require(group, reads, "the read rate must be above zero")?;
+    let has_one_pace = group.ack_delay.is_zero() || group.reading == Reading::Full;
+    require(
+        group,
+        has_one_pace,
+        "`ack_delay` and a read rate exclude each other",
+    )?;
+    let name = || format!("the acknowledgement delay of group `{}`", group.name);
+    check_duration(name, group.ack_delay)?;
     if let Some(churn) = &group.churn {
         check_rate(|| of_group(group), "churn", churn.per_s)?;
         let name = || format!("the offline time of group `{}`", group.name);
@@ -285,6 +299,10 @@ fn check_load(group: &Group, load: Load) -> Result<(), PlanError> {
 fn check_quic(group: &Group, transport: &Transport) -> Result<(), PlanError> {
     let moves = group.churn.is_some_and(|churn| churn.moves);
     require(group, transport.quic || !moves, "address changes need QUIC")?;
+    let has_birth = group.connect.will.as_ref().is_some_and(|will| will.birth);
+    let is_plain = group.ack_delay.is_zero() && !has_birth;
+    let rule = "`ack_delay` and `birth` conflict with --quic-streams";
+    require(group, transport.quic_streams == 0 || is_plain, rule)?;
     let alias = group.publish.as_ref().is_some_and(|of| of.alias);
     let rule = "a topic alias is known on one stream only, so it conflicts with --quic-streams";
     require(group, transport.quic_streams == 0 || !alias, rule)
@@ -306,6 +324,9 @@ fn check_raw(group: &Group) -> Result<(), PlanError> {
     }
     if publishes.is_some_and(|publishing| publishing.payload.is_some()) {
         return Err(PlanError::Raw("JSON payloads are not supported"));
+    }
+    if group.connect.will.as_ref().is_some_and(|will| will.birth) {
+        return Err(PlanError::Raw("birth messages are not supported"));
     }
     if publishes.is_some() && !group.subscribe.is_empty() {
         return Err(PlanError::Raw("a client cannot both publish and subscribe"));

@@ -19,6 +19,8 @@ pub struct Group {
     /// The number of its first client among those of all groups; set by
     /// [`Plan::check`](crate::Plan::check).
     pub first: u32,
+    /// The tenant of each client. Messages reach only the subscribers of their publisher's tenant.
+    pub tenant: Option<Template>,
     /// How its clients connect.
     pub connect: Connect,
     /// What they subscribe to.
@@ -27,6 +29,8 @@ pub struct Group {
     pub publish: Option<Publishing>,
     /// How fast they read.
     pub reading: Reading,
+    /// Time from the arrival of each message to its acknowledgement.
+    pub ack_delay: Duration,
     /// Reconnects or address changes during the run.
     pub churn: Option<Churn>,
     /// Whether they answer requests.
@@ -34,8 +38,20 @@ pub struct Group {
 }
 
 impl Group {
+    /// The tenant of a client; empty if it has none.
+    #[must_use]
+    pub fn tenant_of(&self, variables: &TemplateContext) -> String {
+        let tenant = self.tenant.as_ref();
+        tenant.map_or_default(|tenant| tenant.text(variables))
+    }
+
+    /// Whether `subscription` matches the same messages for all its clients.
+    pub(crate) fn is_uniform(&self, subscription: &Subscription) -> bool {
+        subscription.filter.is_constant() && self.tenant.as_ref().is_none_or(Template::is_constant)
+    }
+
     /// The template variables of each client, in order, with sequence number 0.
-    pub(crate) fn template_contexts(
+    pub fn template_contexts(
         &self,
         run: RunId,
         seed: u64,
@@ -128,6 +144,9 @@ pub struct Will {
     pub bytes: u16,
     /// Will delay interval in seconds; MQTT 5.0 only.
     pub delay_s: u32,
+    /// Whether the client publishes a birth message after each connect, with the will's topic, QoS,
+    /// RETAIN flag and size.
+    pub birth: bool,
 }
 
 /// A subscription of each client of a group.
@@ -205,6 +224,8 @@ pub struct Responding {
     /// QoS of the responses: 0 or 1.
     #[serde(with = "protocol::qos")]
     pub qos: Qos,
+    /// Whether requests of other programs are echoed too, instead of counting as corrupt.
+    pub external: bool,
 }
 
 #[cfg(test)]

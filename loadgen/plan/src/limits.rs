@@ -20,6 +20,9 @@ pub const PAYLOAD_BYTES_MAX: u32 = 16 * 1024 * 1024;
 /// Full: the template is refused.
 pub const PAYLOAD_TEMPLATE_BYTES_MAX: usize = 1024 * 1024;
 
+/// Bytes of all arrays of a payload template together. Full: the template is refused.
+pub(crate) const ARRAY_BYTES_MAX: u64 = 1024 * 1024;
+
 /// Bytes of a credentials file. Full: the file is refused.
 pub const CREDENTIALS_BYTES_MAX: usize = 256 * 1024 * 1024;
 

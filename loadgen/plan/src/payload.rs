@@ -7,22 +7,30 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value};
 use thiserror::Error;
 
-use crate::limits::PAYLOAD_TEMPLATE_BYTES_MAX;
+use crate::limits::{ARRAY_BYTES_MAX, PAYLOAD_BYTES_MIN, PAYLOAD_TEMPLATE_BYTES_MAX};
 use crate::random::mix;
-use crate::{RunId, Template, TemplateContext, TemplateError};
+use crate::{RunId, Size, Template, TemplateContext, TemplateError};
 
 /// The member that the generator adds to each JSON payload, to identify and time the message.
 pub const STAMP_MEMBER: &str = "loadgen";
 
-/// A JSON object with the variables of a [`Template`], and `${random:A..B}`.
+/// A JSON object with the variables of a [`Template`], `${random:A..B}` and `${array:SIZE}`.
 ///
-/// That is a number from A to B with as many decimals as they have. It differs from message to
-/// message, but is the same in a retransmission.
+/// The first is a number from A to B with as many decimals as they have. The second is an array of
+/// numbers, whose length in bytes is drawn from a [`Size`]. Both differ from message to message, but
+/// are the same in a retransmission.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PayloadTemplate {
     text: Box<str>,
-    /// What follows the opening brace: texts, with a random number after each but the last.
-    parts: Box<[(Template, Option<Random>)]>,
+    /// What follows the opening brace: texts, with a random value after each but the last.
+    parts: Box<[(Template, Option<Drawn>)]>,
+}
+
+/// A value that is drawn for each message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Drawn {
+    Number(Random),
+    Array(Size),
 }
 
 /// An inclusive range of fixed-point numbers.
@@ -41,7 +49,7 @@ pub enum PayloadError {
     NotAnObject,
     #[error("a payload template has at most {PAYLOAD_TEMPLATE_BYTES_MAX} bytes")]
     Long,
-    #[error("line {line}: {error}; payloads also have random:A..B")]
+    #[error("line {line}: {error}; payloads also have random:A..B and array:SIZE")]
     Variable { line: usize, error: TemplateError },
     #[error("line {line}: `${{` without `}}`")]
     Open { line: usize },
@@ -49,6 +57,11 @@ pub enum PayloadError {
         "line {line}: a random number is written `${{random:1..6}}` or `${{random:-5.0..40.0}}`"
     )]
     Random { line: usize },
+    #[error(
+        "line {line}: an array is written `${{array:64..512}}` or `${{array:64:9,1024:1}}`; each has \
+         at least {PAYLOAD_BYTES_MIN} bytes, and all together at most {ARRAY_BYTES_MAX}"
+    )]
+    Array { line: usize },
     #[error("the payload is not JSON once its variables are replaced: {_0}")]
     Json(String),
     #[error("the member `{STAMP_MEMBER}` is reserved for the generator")]
@@ -62,9 +75,8 @@ impl PayloadTemplate {
     ///
     /// If `out` fails.
     pub fn write_members(&self, variables: &TemplateContext, out: &mut impl Write) -> fmt::Result {
-        let message = u64::from(variables.number) << 32 | u64::from(variables.sequence);
-        let draw = |random: Random, seed| {
-            let offset = mix(seed ^ mix(message)) % (random.max.abs_diff(random.min) + 1);
+        let draw = |random: Random, bits: u64| {
+            let offset = bits % (random.max.abs_diff(random.min) + 1);
             random.min.saturating_add_unsigned(offset)
         };
         self.write(variables, draw, out)
@@ -77,12 +89,16 @@ impl PayloadTemplate {
         out: &mut impl Write,
     ) -> fmt::Result {
         let mut variables = *variables;
-        for (text, random) in &self.parts {
+        let message = mix(u64::from(variables.number) << 32 | u64::from(variables.sequence));
+        for (text, drawn) in &self.parts {
             text.write(&variables, out)?;
             // Each part has its own seed, so that its random numbers are independent.
             variables.seed = mix(variables.seed);
-            if let Some(random) = random {
-                random.write(draw(*random, variables.seed), out)?;
+            let bits = mix(variables.seed ^ message);
+            match drawn {
+                Some(Drawn::Number(random)) => random.write(draw(*random, bits), out)?,
+                Some(Drawn::Array(size)) => write_array(size.pick(bits), bits, out)?,
+                None => {}
             }
         }
         Ok(())
@@ -142,6 +158,21 @@ impl Random {
     }
 }
 
+/// Writes an array of exactly `bytes` bytes, which must be at least three.
+fn write_array(bytes: u32, mut bits: u64, out: &mut impl Write) -> fmt::Result {
+    out.write_char('[')?;
+    let mut left = bytes - 2;
+    while left > 0 {
+        // The last number takes the digits that remain.
+        let (digits, end) = if left > 4 { (3, ',') } else { (left, ']') };
+        let least = 10_u64.pow(digits - 1);
+        bits = mix(bits);
+        write!(out, "{}{end}", least + bits % (9 * least))?;
+        left = left.saturating_sub(4);
+    }
+    Ok(())
+}
+
 impl FromStr for PayloadTemplate {
     type Err = PayloadError;
 
@@ -153,7 +184,7 @@ impl FromStr for PayloadTemplate {
         let members = text.trim_start().strip_prefix('{');
         let members = members.ok_or(PayloadError::NotAnObject)?;
         let begin = text.len() - members.len();
-        let (mut parts, mut start) = (Vec::new(), begin);
+        let (mut parts, mut start, mut array_bytes) = (Vec::new(), begin, 0);
         let part = |text: &str| text.parse().expect("its variables have been checked");
         for (at, _) in members.match_indices("${") {
             let at = begin + at;
@@ -164,7 +195,14 @@ impl FromStr for PayloadTemplate {
             if let Some(range) = text[at..end - 1].strip_prefix("${random:") {
                 let random = Random::parse(range);
                 let random = random.ok_or_else(|| PayloadError::Random { line: line() })?;
-                parts.push((part(&text[start..at]), Some(random)));
+                parts.push((part(&text[start..at]), Some(Drawn::Number(random))));
+                start = end;
+            } else if let Some(size) = text[at..end - 1].strip_prefix("${array:") {
+                let size = size.parse::<Size>().ok().filter(|it| it.check().is_ok());
+                array_bytes += size.as_ref().map_or(0, |it| u64::from(it.max()));
+                let size = size.filter(|_| array_bytes <= ARRAY_BYTES_MAX);
+                let size = size.ok_or_else(|| PayloadError::Array { line: line() })?;
+                parts.push((part(&text[start..at]), Some(Drawn::Array(size))));
                 start = end;
             } else if let Err(error) = text[at..end].parse::<Template>() {
                 let line = line();
@@ -227,6 +265,18 @@ mod tests {
     }
 
     #[test]
+    fn an_array_is_json_of_each_size_that_is_drawn() {
+        let size = |sequence| {
+            let text = members("{\"a\":${array:16..23}}", sequence);
+            let array = &text["\"a\":".len()..text.len() - 1];
+            assert!(serde_json::from_str::<Vec<u32>>(array).is_ok(), "{array}");
+            array.len()
+        };
+        let sizes = (0..200).map(size).collect::<BTreeSet<_>>();
+        assert_eq!(sizes, (16..=23).collect());
+    }
+
+    #[test]
     fn an_invalid_template_is_refused_with_its_line() {
         for (text, part) in [
             ("[1]", "must be a JSON object"),
@@ -237,6 +287,11 @@ mod tests {
             ("{\n\"a\": ${random:5..1}}", "line 2: a random number"),
             ("{\"a\": ${random:${i}..1}}", "line 1: a random number"),
             ("\n{\"a\": 1,\n\"b\" 2}", "at line 3"),
+            ("{\"a\": ${array:2}}", "line 1: an array"),
+            (
+                "{\"a\": [${array:16},\n${array:1048576}]}",
+                "line 2: an array",
+            ),
             ("{\"a\": ${r}}", "not JSON"),
             ("{\"a\": ${i}5}", "not JSON"),
         ] {

@@ -234,6 +234,20 @@ impl Plan {
             && last.is_some_and(|last| after[..=last].iter().flat_map(changes).all(|stays| stays))
     }
 
+    /// The tenant of client `number`; empty if it has none.
+    #[must_use]
+    pub fn tenant_of(&self, number: u32, run: RunId) -> String {
+        self.find_client(number).map_or_default(|(group, index)| {
+            self.groups[usize::from(group)].tenant_of(&TemplateContext {
+                index,
+                number,
+                run,
+                seed: self.seed,
+                sequence: 0,
+            })
+        })
+    }
+
     /// The group that publishes `stream`, and the publisher's index in it.
     #[must_use]
     pub fn find_stream(&self, stream: u32) -> Option<(u16, u32)> {

@@ -18,7 +18,7 @@ use crate::random::mix;
 /// | `${n}`, `${n%N}`, `${n/N}` | the same with the client's number in the run |
 /// | `${r}` | the run, eight hexadecimal digits |
 /// | `${rand:N}` | a number below N, drawn once for each client |
-/// | `${s}` | the message's sequence number, in topics of publishers only |
+/// | `${s}`, `${s%N}`, `${s/N}` | the message's sequence number, in topics of publishers only |
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template {
     text: Box<str>,
@@ -32,7 +32,7 @@ enum Part {
     Number(Arithmetic),
     Run,
     Random(u32),
-    Sequence,
+    Sequence(Arithmetic),
 }
 
 /// The arithmetic applied to a numeric variable.
@@ -50,7 +50,7 @@ pub enum TemplateError {
     #[error("`{_0}`: `${{` without `}}`")]
     Open(String),
     /// A variable that does not exist, or that lacks its number.
-    #[error("variable `${{{_0}}}` is none of i, i%N, i/N, n, n%N, n/N, r, rand:N and s")]
+    #[error("variable `${{{_0}}}` is none of i, i%N, i/N, n, n%N, n/N, r, rand:N, s, s%N and s/N")]
     Variable(String),
 }
 
@@ -91,7 +91,9 @@ impl Template {
     /// Whether it differs from message to message.
     #[must_use]
     pub fn has_sequence(&self) -> bool {
-        self.parts.contains(&Part::Sequence)
+        self.parts
+            .iter()
+            .any(|part| matches!(part, Part::Sequence(_)))
     }
 
     /// Whether the expansion is the same for all clients.
@@ -107,7 +109,9 @@ impl Template {
         let bytes = |part: &Part| match part {
             Part::Literal(text) => text.len(),
             // The digits of `u32::MAX`.
-            Part::Index(_) | Part::Number(_) | Part::Run | Part::Random(_) | Part::Sequence => 10,
+            Part::Index(_) | Part::Number(_) | Part::Run | Part::Random(_) | Part::Sequence(_) => {
+                10
+            }
         };
         self.parts.iter().map(bytes).sum()
     }
@@ -144,7 +148,7 @@ impl Template {
                     let client = u64::from(variables.number) << 8 | at;
                     (mix(variables.seed ^ mix(client)) >> 32) as u32 % bound
                 }
-                Part::Sequence => variables.sequence,
+                Part::Sequence(arithmetic) => arithmetic.apply(variables.sequence),
             };
             write!(out, "{number}")?;
         }
@@ -173,7 +177,6 @@ fn variable(name: &str) -> Result<Part, TemplateError> {
     };
     let part = match name {
         "r" => Some(Part::Run),
-        "s" => Some(Part::Sequence),
         _ => {
             if let Some(bound) = name.strip_prefix("rand:") {
                 above_zero(bound).map(Part::Random)
@@ -181,6 +184,8 @@ fn variable(name: &str) -> Result<Part, TemplateError> {
                 parse_arithmetic(rest).map(Part::Index)
             } else if let Some(rest) = name.strip_prefix('n') {
                 parse_arithmetic(rest).map(Part::Number)
+            } else if let Some(rest) = name.strip_prefix('s') {
+                parse_arithmetic(rest).map(Part::Sequence)
             } else {
                 None
             }
@@ -257,6 +262,7 @@ mod tests {
         assert_eq!(text("${i%3}/${i/3}${n}", &variables), "1/21007");
         assert_eq!(text("${r}-${n%10}/${n/10}", &variables), "0000beef-7/100");
         assert_eq!(text("a${s}", &variables), "a5");
+        assert_eq!(text("${s%3}/${s/3}", &variables), "2/1");
         assert_eq!(text("$SYS/{i}$", &variables), "$SYS/{i}$");
     }
 

@@ -8,15 +8,16 @@ use wire_message::Instant;
 use wire_mqtt::PacketId;
 
 /// Lowest packet id for PUBLISH. Id 1 is reserved for the connection's single SUBSCRIBE.
-const FIRST: u16 = 2;
+pub(crate) const FIRST: u16 = 2;
 
-/// Number of usable packet ids.
-const IDS: u16 = u16::MAX - FIRST + 1;
+/// Lowest packet id for the stream of a client that also publishes responses or birth messages.
+pub(crate) const UPPER_HALF: u16 = 0x8000;
 
 /// The in-flight messages of one publisher, oldest first.
 #[derive(Debug)]
 pub(crate) struct Inflight {
     sent: VecDeque<Sent>,
+    first_id: u16,
     next_id: u16,
     /// Number of unacknowledged messages.
     open: u16,
@@ -44,16 +45,6 @@ pub(crate) enum WaitsFor {
     Nothing,
 }
 
-impl Default for Inflight {
-    fn default() -> Self {
-        Self {
-            sent: VecDeque::new(),
-            next_id: FIRST,
-            open: 0,
-        }
-    }
-}
-
 impl Sent {
     pub(crate) fn packet_id(&self) -> PacketId {
         PacketId::new(self.packet_id).expect("packet ids begin above zero")
@@ -61,6 +52,21 @@ impl Sent {
 }
 
 impl Inflight {
+    /// Uses the packet ids from `first_id` up.
+    pub(crate) const fn new(first_id: u16) -> Self {
+        Self {
+            sent: VecDeque::new(),
+            first_id,
+            next_id: first_id,
+            open: 0,
+        }
+    }
+
+    /// Number of usable packet ids.
+    const fn ids(&self) -> u16 {
+        u16::MAX - self.first_id + 1
+    }
+
     /// Number of unacknowledged messages.
     pub(crate) fn open(&self) -> u16 {
         self.open
@@ -74,7 +80,7 @@ impl Inflight {
     /// How many more messages `receive_maximum` and the free packet ids allow.
     pub(crate) fn room(&self, receive_maximum: u16) -> u32 {
         let known = u32::try_from(self.sent.len()).unwrap_or(u32::MAX);
-        let ids = u32::from(IDS).saturating_sub(known);
+        let ids = u32::from(self.ids()).saturating_sub(known);
         ids.min(receive_maximum.saturating_sub(self.open).into())
     }
 
@@ -88,7 +94,7 @@ impl Inflight {
     ) -> PacketId {
         let packet_id = self.next_id;
         self.next_id = if packet_id == u16::MAX {
-            FIRST
+            self.first_id
         } else {
             packet_id + 1
         };
@@ -177,7 +183,7 @@ impl Inflight {
         let oldest = usize::from(self.sent.front()?.packet_id);
         let id = packet_id.value();
         let tail = usize::from(id).checked_sub(oldest);
-        let at = tail.unwrap_or_else(|| usize::from(IDS) + usize::from(id) - oldest);
+        let at = tail.unwrap_or_else(|| usize::from(self.ids()) + usize::from(id) - oldest);
         let sent = self.sent.get_mut(at)?;
         (sent.packet_id == id && sent.waits_for == waits_for).then_some(sent)
     }
@@ -193,7 +199,7 @@ mod tests {
 
     #[test]
     fn packet_ids_wrap_around() {
-        let mut inflight = Inflight::default();
+        let mut inflight = Inflight::new(FIRST);
         for sequence in 0..100_000_u32 {
             let id = push(&mut inflight, sequence);
             assert!(id.value() >= FIRST);
@@ -218,7 +224,7 @@ mod tests {
 
     #[test]
     fn a_message_of_qos_2_goes_through_both_steps() {
-        let mut inflight = Inflight::default();
+        let mut inflight = Inflight::new(FIRST);
         let id = inflight.push(7, WaitsFor::Pubrec, Instant::ZERO, Instant::ZERO);
         assert_eq!(inflight.finish(id, WaitsFor::Pubcomp), None);
         assert!(inflight.received(id) && !inflight.received(id));
@@ -233,7 +239,7 @@ mod tests {
 
     #[test]
     fn the_receive_maximum_is_kept() {
-        let mut inflight = Inflight::default();
+        let mut inflight = Inflight::new(FIRST);
         let first = push(&mut inflight, 0);
         push(&mut inflight, 1);
         assert!(!inflight.has_room(2) && inflight.has_room(3));
@@ -245,7 +251,7 @@ mod tests {
 
     #[test]
     fn a_batch_ends_at_a_gap_or_another_send_time() {
-        let mut inflight = Inflight::default();
+        let mut inflight = Inflight::new(FIRST);
         for (sequence, second) in (0..).zip([1, 1, 1, 2, 2]) {
             inflight.push(
                 sequence,

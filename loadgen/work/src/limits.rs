@@ -63,6 +63,10 @@ pub(crate) const RECENT_NANOS: u64 = 1_000_000_000;
 /// Full: further requests get no response, which is reported as loss.
 pub(crate) const RESPONSES_MAX: usize = 100_000;
 
+/// Acknowledgements per pool that wait for their delay.
+/// Full: the earliest are sent before they are due.
+pub(crate) const DELAYED_ACKS_MAX: usize = 1_000_000;
+
 /// Reconnect delay while the previous connection is still closing.
 pub(crate) const RECONNECT_RETRY: Duration = Duration::from_millis(10);
 

@@ -13,6 +13,7 @@ mod closed_loop;
 mod closing;
 mod connect;
 mod counters;
+mod delayed_acks;
 mod deliver;
 mod final_totals;
 mod group;
@@ -20,11 +21,11 @@ mod header;
 mod keep_alive;
 mod member;
 mod open_loop;
+mod outbox;
 mod publish;
 mod publisher;
 mod raw;
 mod receive;
-mod responder;
 mod slow;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -39,6 +40,7 @@ use crate::stamp::Filler;
 use crate::{Action, ClientNumber, Credit, Input, Out, Progress, Refusal, Sample};
 use connect::PendingConnects;
 use counters::Counters;
+use delayed_acks::DelayedAcks;
 use group::{GroupState, Source};
 use keep_alive::Scan;
 use member::Member;
@@ -80,6 +82,7 @@ pub struct ClientPool {
     /// Publishers that may be able to send.
     send_queue: Vec<u32>,
     slow: SlowReaders,
+    delayed_acks: DelayedAcks,
     scan: Scan,
     /// Time of the next check for stalled windows.
     stall_check_at: Instant,
@@ -123,6 +126,7 @@ impl ClientPool {
         self.run_connects(now, out);
         self.run_churn(now, out);
         self.resume_readers(now, out);
+        self.send_delayed_acks(now, out);
         self.scan(now, out);
         self.reset_stalled_windows(now);
         self.send_scheduled(now, out);
@@ -158,6 +162,7 @@ impl ClientPool {
                 .min(),
             self.reconnects.front().map(|(back, _)| *back),
             self.slow.next(),
+            self.delayed_acks.next(),
             self.scan.next(),
             (self.stall_check_at > Instant::ZERO).then_some(self.stall_check_at),
         ];
@@ -183,10 +188,14 @@ impl ClientPool {
         Progress {
             open: counters.transitional
                 + self.returning.len() as u64
+                + self.delayed_acks.len() as u64
+                + self.pending_births()
                 + outstanding
                 + pending_connects.sum::<u64>(),
             expected: counters.expected,
             delivered: counters.delivered,
+            births_due: counters.births_due,
+            births: counters.births,
             wills_due: counters.wills_due,
             wills: counters.wills,
         }

@@ -31,6 +31,10 @@ pub struct Progress {
     pub wills_due: u64,
     /// Wills that the pool's subscribers received.
     pub wills: u64,
+    /// Expected deliveries of this pool's acknowledged birth messages.
+    pub births_due: u64,
+    /// Birth messages that the pool's subscribers received.
+    pub births: u64,
 }
 
 impl Progress {
@@ -41,6 +45,8 @@ impl Progress {
         self.delivered += other.delivered;
         self.wills_due += other.wills_due;
         self.wills += other.wills;
+        self.births_due += other.births_due;
+        self.births += other.births;
     }
 
     /// Whether no operation is pending, as `Until::Sent` requires.
@@ -52,6 +58,9 @@ impl Progress {
     /// Whether everything expected was delivered, too: `Until::Settled`.
     #[must_use]
     pub const fn is_settled(self) -> bool {
-        self.open == 0 && self.delivered >= self.expected && self.wills >= self.wills_due
+        self.open == 0
+            && self.delivered >= self.expected
+            && self.wills >= self.wills_due
+            && self.births >= self.births_due
     }
 }

@@ -37,6 +37,9 @@ const SHORT: usize = 16;
 /// Flag in the stream field that marks a will. The other bits hold the client number.
 pub(crate) const WILL: u32 = 1 << 31;
 
+/// The sequence number of a birth message, which has the stream of its will. A will has 0.
+pub(crate) const BIRTH: u32 = 1;
+
 /// A decoded stamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {

@@ -23,6 +23,10 @@ pub struct Totals {
     pub wills_due: u64,
     /// Wills that arrived.
     pub wills: u64,
+    /// Expected deliveries of acknowledged birth messages to online subscribers.
+    pub births_due: u64,
+    /// Birth messages that arrived.
+    pub births: u64,
 }
 
 /// Totals for one stream, that is, for the messages of one publisher.
@@ -78,6 +82,8 @@ impl Totals {
         self.unready += other.unready;
         self.wills_due += other.wills_due;
         self.wills += other.wills;
+        self.births_due += other.births_due;
+        self.births += other.births;
         self.normalize();
     }
 
@@ -85,6 +91,7 @@ impl Totals {
     pub fn mark_interrupted(&mut self) {
         self.unready = 0;
         self.wills_due = 0;
+        self.births_due = 0;
     }
 
     /// Sorts the totals and merges those with equal keys.

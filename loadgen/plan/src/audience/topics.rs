@@ -11,7 +11,8 @@ use crate::{Plan, PlanError, RunId};
 /// Topics and the streams that use them. A *stream* is the messages of one publisher.
 #[derive(Default)]
 pub(super) struct Topics {
-    streams: BTreeMap<Box<str>, (TopicName, RangeSet)>,
+    /// By tenant and topic.
+    streams: BTreeMap<String, BTreeMap<Box<str>, (TopicName, RangeSet)>>,
     /// Topic hash per stream; zero if the topic contains the sequence number.
     hashes: Vec<u32>,
 }
@@ -32,7 +33,7 @@ impl Topics {
                 } else {
                     0
                 });
-                topics.add(text, stream)?;
+                topics.add(group.tenant_of(&variables), text, stream)?;
                 stream += 1;
             }
         }
@@ -49,19 +50,20 @@ impl Topics {
                 continue;
             };
             for variables in group.template_contexts(run, plan.seed) {
-                topics.add(will.topic.text(&variables), variables.number)?;
+                let (tenant, topic) = (group.tenant_of(&variables), will.topic.text(&variables));
+                topics.add(tenant, topic, variables.number)?;
             }
         }
         Ok(topics)
     }
 
     /// Adds the topic of `stream`. Streams must be added in ascending order.
-    fn add(&mut self, text: String, stream: u32) -> Result<(), PlanError> {
+    fn add(&mut self, tenant: String, text: String, stream: u32) -> Result<(), PlanError> {
         let topic = TopicName::try_from(text.as_str()).map_err(|error| PlanError::Topic {
             topic: text.clone(),
             error,
         })?;
-        let entry = self.streams.entry(text.into());
+        let entry = self.streams.entry(tenant).or_default().entry(text.into());
         let (_, set) = entry.or_insert_with(|| (topic, RangeSet::default()));
         assert!(set.push(stream, 1), "streams are visited in order");
         Ok(())
@@ -76,18 +78,19 @@ impl Topics {
         self.streams.is_empty()
     }
 
-    /// The streams whose topics match `filter`.
+    /// The streams of `tenant` whose topics match `filter`.
     ///
     /// Topics with `${s}` are indexed with sequence number 0, so filters must not depend on it.
-    pub(super) fn matching(&self, filter: FilterRef<'_>) -> RangeSet {
+    pub(super) fn matching(&self, tenant: &str, filter: FilterRef<'_>) -> RangeSet {
+        let Some(streams) = self.streams.get(tenant) else {
+            return RangeSet::default();
+        };
         if !filter.is_wildcard() {
-            let found = self.streams.get(filter.as_str());
+            let found = streams.get(filter.as_str());
             return found.map_or_default(|(_, set)| set.clone());
         }
         let (prefix, _) = filter.literal_prefix();
-        let from = self
-            .streams
-            .range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        let from = streams.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
         let candidates = from.take_while(|(topic, _)| topic.starts_with(prefix));
         let matching = candidates.filter(|(_, (topic, _))| filter.matches(topic.as_ref()));
         // Topic order differs from stream order, so sort the runs.

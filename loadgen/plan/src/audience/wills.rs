@@ -65,7 +65,7 @@ fn copies(
 ) -> Vec<u32> {
     let mut copies = vec![0; plan.clients() as usize];
     // A constant filter is evaluated once for the whole group.
-    let (each, template_contexts) = if subscription.filter.is_constant() {
+    let (each, template_contexts) = if group.is_uniform(subscription) {
         (group.clients, 1)
     } else {
         (1, usize::MAX)
@@ -78,7 +78,7 @@ fn copies(
         if let Ok(FilterTarget::Plain(filter) | FilterTarget::Exclusive(filter)) =
             FilterTarget::parse(&text)
         {
-            for client in topics.matching(filter).iter() {
+            for client in topics.matching(&group.tenant_of(&variables), filter).iter() {
                 copies[client as usize] += each;
             }
         }

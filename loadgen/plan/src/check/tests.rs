@@ -46,6 +46,7 @@ fn mqtt_5_features_are_refused_in_older_versions() {
     let respond = refused(&old, |group| {
         group.respond = Some(Responding {
             qos: Qos::AtMostOnce,
+            external: false,
         });
     });
     assert!(respond.contains("response topic"));
@@ -61,12 +62,14 @@ fn invalid_group_settings_are_refused() {
         retain: false,
         bytes,
         delay_s: 0,
+        birth: false,
     };
     let refuse = |change: &dyn Fn(&mut Group)| refused(&options, change);
     assert!(refuse(&|group| group.connect.will = Some(will(31, "w"))).contains("32 bytes"));
     assert!(refuse(&|group| group.connect.will = Some(will(32, "${s}"))).contains("will"));
     let qos_2 = Responding {
         qos: Qos::ExactlyOnce,
+        external: false,
     };
     assert!(refuse(&|group| group.respond = Some(qos_2)).contains("QoS 0 or 1"));
     assert!(refuse(&|group| group.clients = u32::MAX).contains("clients"));

@@ -40,20 +40,22 @@ impl schema::Group {
             name: self.name.clone(),
             clients,
             first: 0,
+            tenant: self.tenant.clone(),
             connect: self.connect(options),
             subscribe: subscribe.collect(),
             publish: publish.transpose()?,
             reading,
+            ack_delay: self.ack_delay.0,
             churn: self.churn.as_ref().map(|churn| Churn {
                 per_s: self.rescaled(churn.rate, scale),
                 abrupt: churn.abrupt,
                 offline: churn.offline.0,
                 moves: churn.moves,
             }),
-            respond: self
-                .respond
-                .as_ref()
-                .map(|respond| Responding { qos: respond.qos }),
+            respond: self.respond.as_ref().map(|respond| Responding {
+                qos: respond.qos,
+                external: respond.external,
+            }),
         })
     }
 
@@ -83,6 +85,7 @@ impl schema::Group {
                 retain: will.retain,
                 bytes: will.bytes.unwrap_or(WILL_BYTES),
                 delay_s: will.delay_s,
+                birth: will.birth,
             }),
         }
     }

@@ -62,6 +62,7 @@ pub(super) struct Group {
     /// Whether the group is exempt from scaling.
     #[serde(default)]
     pub(super) fixed: bool,
+    pub(super) tenant: Option<Template>,
     pub(super) version: Option<VersionValue>,
     pub(super) client_id: Option<Template>,
     pub(super) username: Option<Template>,
@@ -77,6 +78,8 @@ pub(super) struct Group {
     pub(super) churn: Option<Churn>,
     pub(super) read_bytes_per_s: Option<u64>,
     pub(super) acks_per_s: Option<u32>,
+    #[serde(default)]
+    pub(super) ack_delay: Time,
     pub(super) respond: Option<Respond>,
 }
 
@@ -137,6 +140,8 @@ pub(super) struct Will {
     pub(super) bytes: Option<u16>,
     #[serde(default)]
     pub(super) delay_s: u32,
+    #[serde(default)]
+    pub(super) birth: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -157,6 +162,8 @@ pub(super) struct Churn {
 pub(super) struct Respond {
     #[serde(default, with = "protocol::qos")]
     pub(super) qos: Qos,
+    #[serde(default)]
+    pub(super) external: bool,
 }
 
 #[derive(Debug, Deserialize)]

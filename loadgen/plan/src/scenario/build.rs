@@ -1,5 +1,7 @@
 //! Group and plan builders shared by the scenarios.
 
+use core::time::Duration;
+
 use super::stages;
 use crate::{Group, Options, Plan, PlanError, Publishing, Reading, Stage, Subscription, Template};
 
@@ -67,10 +69,12 @@ pub(super) fn group(options: &Options, name: &str, clients: u32) -> Group {
         name: name.to_owned(),
         clients,
         first: 0,
+        tenant: None,
         connect: options.connect(),
         subscribe: Vec::new(),
         publish: None,
         reading: Reading::Full,
+        ack_delay: Duration::ZERO,
         churn: None,
         respond: None,
     }

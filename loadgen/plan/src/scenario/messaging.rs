@@ -112,7 +112,10 @@ pub fn request_response(
     build::reject_topic_override("request-response", options)?;
     let mut responding = build::subscribers(options, "responders", responders, "request/${r}/${i}");
     let qos = options.qos.min(Qos::AtLeastOnce);
-    responding.respond = Some(Responding { qos });
+    responding.respond = Some(Responding {
+        qos,
+        external: false,
+    });
     let topic = format!("request/${{r}}/${{i%{responders}}}");
     let mut requesting = build::publishers(options, requesters, &topic);
     "requesters".clone_into(&mut requesting.name);

@@ -28,7 +28,7 @@ impl ClientPool {
             AckKind::Puback => {
                 let sent = self.finish(local, packet_id, WaitsFor::Puback, reason, now);
                 if sent.is_none() {
-                    self.response_acknowledged(local, out);
+                    self.outbox_acknowledged(local, packet_id, reason);
                 }
             }
             AckKind::Pubrec if reason.is_error() => {

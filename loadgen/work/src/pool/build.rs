@@ -6,6 +6,7 @@ use std::sync::Arc;
 use loadgen_plan::{Audience, Group, Load, Plan, RunId, TemplateContext, Worker, topic_hash};
 use wire_message::Instant;
 
+use super::delayed_acks::DelayedAcks;
 use super::group::{GroupState, Source};
 use super::header::PublishHeader;
 use super::keep_alive::Scan;
@@ -14,6 +15,7 @@ use super::publisher::Publisher;
 use super::slow::SlowReaders;
 use super::{ClientPool, Counters};
 use crate::checker::Checker;
+use crate::inflight::UPPER_HALF;
 use crate::stamp::Filler;
 
 /// Bytes of the largest will.
@@ -53,6 +55,7 @@ pub(super) fn pool(
         returning: BTreeSet::new(),
         send_queue: Vec::new(),
         slow: SlowReaders::default(),
+        delayed_acks: DelayedAcks::default(),
         scan,
         stall_check_at: Instant::ZERO,
         remote_credits: BTreeMap::new(),
@@ -120,6 +123,9 @@ fn add_group(pool: &mut ClientPool, at: u16, group: &Group) {
             let header = PublishHeader::new(publishing, &variables, state.version);
             let copies = audience.copies(stream);
             let mut publisher = Publisher::new(members + local, stream, at, copies, header);
+            if state.has_outbox {
+                publisher.first_id = UPPER_HALF;
+            }
             if let Some(response) = &publishing.response {
                 publisher.response_topic_hash = topic_hash(response.text(&variables).as_bytes());
                 // Duplicates cannot be detected if a request has several responders.

@@ -142,7 +142,12 @@ impl ClientPool {
         member.flags.set(Flags::PINGED, false);
         member.flags.set(Flags::PAUSED, false);
         let publisher = member.publisher;
+        let had_birth = member.outbox.as_mut().is_some_and(|it| it.end_connection());
+        self.counters.births_open -= u64::from(had_birth);
         self.slow.forget(local);
+        if !self.group_of(local).ack_delay.is_zero() {
+            self.delayed_acks.forget(local);
+        }
         let Some(at) = publisher else {
             return;
         };

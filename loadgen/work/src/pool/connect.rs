@@ -205,10 +205,12 @@ impl ClientPool {
                 self.discard_inflight(publisher);
             }
         }
-        if let Some(responder) = &mut self.member(local).responder {
-            responder.restart();
-        }
-        self.set_responder_receive_maximum(local, accepted.receive_maximum);
+        self.open_outbox(
+            local,
+            accepted.receive_maximum,
+            accepted.session_present,
+            now,
+        );
         let subscribes = !self.plan.groups[group].subscribe.is_empty();
         if subscribes
             && self.members[local as usize].flags.has(Flags::SUBSCRIBE)

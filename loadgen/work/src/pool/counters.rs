@@ -23,6 +23,11 @@ pub(super) struct Counters {
     /// Wills received during the run; `wills_due` is the expected number.
     pub(super) wills: u64,
     pub(super) wills_due: u64,
+    /// Birth messages received during the run; `births_due` is the expected number.
+    pub(super) births: u64,
+    pub(super) births_due: u64,
+    /// Birth messages that the broker has not acknowledged.
+    pub(super) births_open: u64,
     pub(super) stalls: u64,
     /// Members that are connecting or closing.
     pub(super) transitional: u64,

@@ -13,7 +13,7 @@ use super::group::{GroupState, Source};
 use super::member::Flags;
 use super::publisher::correlation;
 use crate::checker::{Checker, Observation};
-use crate::stamp::{Stamp, WILL};
+use crate::stamp::{BIRTH, Stamp, WILL};
 
 /// Sampling interval for verifying topics that contain a sequence number.
 const TOPIC_CHECK_INTERVAL: u32 = 64;
@@ -28,6 +28,8 @@ pub(super) struct Delivery<'a> {
     pub(super) qos: Qos,
     pub(super) dup: bool,
     pub(super) retain: bool,
+    /// Whether it has a response topic.
+    pub(super) is_request: bool,
     pub(super) correlation: Option<&'a [u8]>,
 }
 
@@ -41,6 +43,7 @@ impl<'a> Delivery<'a> {
             qos: plain.qos,
             dup: false,
             retain: false,
+            is_request: false,
             correlation: None,
         }
     }
@@ -69,9 +72,7 @@ impl ClientPool {
         messages.delivered += 1;
         messages.delivered_bytes += u64::from(delivery.bytes);
         let Some(stamp) = stamp else {
-            let (client, _) = self.number(local);
-            self.checker.corrupt(client, delivery.payload.len());
-            return false;
+            return self.deliver_unstamped(local, delivery);
         };
         let end = self.members[local as usize].trackers_end;
         let start = (local as usize)
@@ -108,6 +109,17 @@ impl ClientPool {
             }
             _ => self.deliver_other(local, delivery, &stamp, now),
         }
+    }
+
+    /// Handles a message without a valid stamp. Returns whether it is another program's request.
+    fn deliver_unstamped(&mut self, local: u32, delivery: &Delivery<'_>) -> bool {
+        let group = &self.plan.groups[usize::from(self.members[local as usize].group)];
+        let is_external = delivery.is_request && group.respond.is_some_and(|it| it.external);
+        if !is_external {
+            let (client, _) = self.number(local);
+            self.checker.corrupt(client, delivery.payload.len());
+        }
+        is_external
     }
 
     /// Whether the stream uses a topic per message and this one matches. Only 1 in 64 is compared.
@@ -272,7 +284,8 @@ impl ClientPool {
         self.checker.check_out_of_sequence(at, &observation)
     }
 
-    /// Handles a message that matches no tracked subscription: a response, a will or a stray.
+    /// Handles a message that matches no tracked subscription: a response, a will, a birth
+    /// message or a stray.
     fn deliver_other(
         &mut self,
         local: u32,
@@ -317,12 +330,20 @@ impl ClientPool {
                 return is_first;
             }
         }
-        if stamp.stream & WILL != 0 && self.plan.find_client(stamp.stream & !WILL).is_some() {
+        let (sender, tenant) = (stamp.stream & !WILL, |it| self.plan.tenant_of(it, self.run));
+        if stamp.stream & WILL != 0
+            && self.plan.find_client(sender).is_some()
+            && tenant(sender) == tenant(client.0)
+        {
             // Only tracked groups have an expected count, and a retained copy is of an earlier
             // will.
             let group = self.members[local as usize].group;
             let is_expected = !delivery.retain && self.audience.will_subscribers().contains(&group);
-            self.counters.wills += u64::from(is_expected);
+            if stamp.sequence == BIRTH {
+                self.counters.births += u64::from(is_expected);
+            } else {
+                self.counters.wills += u64::from(is_expected);
+            }
             return true;
         }
         let what = format!("message {} of stream {}", stamp.sequence, stamp.stream);

@@ -27,6 +27,8 @@ impl ClientPool {
             unready: self.unready(now),
             wills_due: self.counters.wills_due,
             wills: self.counters.wills,
+            births_due: self.counters.births_due,
+            births: self.counters.births,
             ..Totals::default()
         };
         let mut streams = self.sent(uncertain);

@@ -1,5 +1,6 @@
 //! Per-group state of a pool.
 
+use core::time::Duration;
 use std::collections::VecDeque;
 
 use loadgen_plan::random::mix;
@@ -38,6 +39,11 @@ pub(super) struct GroupState {
     pub(super) is_measured: bool,
     /// Whether its clients have persistent sessions.
     pub(super) keeps_session: bool,
+    /// Whether its clients publish a birth message after each connect.
+    pub(super) has_birth: bool,
+    /// Whether they publish birth messages or responses.
+    pub(super) has_outbox: bool,
+    pub(super) ack_delay: Duration,
     /// Whether its clients publish.
     pub(super) publishing: bool,
     /// Whether its clients connect and disconnect in a loop.
@@ -99,6 +105,7 @@ impl GroupState {
         members: u32,
         publishers: u32,
     ) -> Self {
+        let has_birth = group.connect.will.as_ref().is_some_and(|will| will.birth);
         Self {
             first: group.first,
             clients: group.clients,
@@ -117,6 +124,9 @@ impl GroupState {
                 .map(|of| MessageSettings::new(of, JsonPayloads::new(plan, at, group))),
             is_measured: group.reading == Reading::Full && group.respond.is_none(),
             keeps_session: group.connect.keeps_session(),
+            has_birth,
+            has_outbox: has_birth || group.respond.is_some(),
+            ack_delay: group.ack_delay,
             publishing: false,
             cycling: false,
             pacer: None,

@@ -9,7 +9,8 @@ use wire_mqtt::{
 use super::group::MessageSettings;
 use super::publisher::Outgoing;
 
-const DUP: u8 = 0b1000;
+/// The flag in the first byte of a retransmitted PUBLISH.
+pub(super) const DUP: u8 = 0b1000;
 
 /// The headers of a publisher that uses a topic alias.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use wire_client::{Client, Settings};
 use wire_message::Instant;
 use wire_mqtt::PacketId;
 
-use super::responder::Responder;
+use super::outbox::Outbox;
 
 /// Connection phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,8 +46,8 @@ pub(super) struct Member {
     pub(super) pending: Vec<u8>,
     /// Incoming QoS 2 messages awaiting PUBREL.
     pub(super) awaiting_pubrel: BTreeSet<PacketId>,
-    /// Present if the group responds to requests.
-    pub(super) responder: Option<Box<Responder>>,
+    /// Present if the group publishes responses or birth messages.
+    pub(super) outbox: Option<Box<Outbox>>,
     /// Time of the last connect or subscribe request; the earliest start of any latency.
     pub(super) requested_at: Instant,
     pub(super) last_sent: Instant,
@@ -111,7 +111,7 @@ impl Member {
             client: Client::new(Settings::default()),
             pending: Vec::new(),
             awaiting_pubrel: BTreeSet::new(),
-            responder: None,
+            outbox: None,
             requested_at: Instant::ZERO,
             last_sent: Instant::ZERO,
             queued: 0,

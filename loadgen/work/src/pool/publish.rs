@@ -40,8 +40,16 @@ impl ClientPool {
         if member.phase != Phase::Ready || member.queued > QUEUED_BYTES_MAX {
             return false;
         }
-        let inflight = publisher.inflight.as_ref();
-        inflight.is_none_or(|inflight| inflight.has_room(publisher.receive_maximum))
+        let (inflight, maximum) = (publisher.inflight.as_ref(), self.receive_maximum(at));
+        inflight.map_or(maximum > 0, |inflight| inflight.has_room(maximum))
+    }
+
+    /// What the client's outbox leaves of the broker's Receive Maximum.
+    fn receive_maximum(&self, at: usize) -> u16 {
+        let publisher = &self.publishers[at];
+        let outbox = self.members[publisher.member as usize].outbox.as_ref();
+        let taken = outbox.map_or(0, |outbox| outbox.unacknowledged());
+        publisher.receive_maximum.saturating_sub(taken)
     }
 
     /// Writes as many of `count` messages as flow control allows, and returns their number. The caller
@@ -57,7 +65,7 @@ impl ClientPool {
         let mut sent = 0;
         while sent < count && self.can_send(at) {
             let publisher = &self.publishers[at];
-            let maximum = publisher.receive_maximum;
+            let maximum = self.receive_maximum(at);
             let inflight = publisher.inflight.as_ref();
             let mut room = inflight.map_or(maximum.into(), |inflight| inflight.room(maximum));
             if self.has_sequence_topic(at) {

@@ -9,7 +9,7 @@ use wire_mqtt::PacketId;
 
 use super::group::MessageSettings;
 use super::header::{Alias, PublishHeader};
-use crate::inflight::{Inflight, WaitsFor};
+use crate::inflight::{FIRST, Inflight, WaitsFor};
 use crate::limits::RECENT_NANOS;
 use crate::stamp::{Filler, Stamp};
 use crate::uncertain::Ranges;
@@ -27,6 +27,8 @@ pub(super) struct Publisher {
     pub(super) group: u16,
     /// The broker's Receive Maximum.
     pub(super) receive_maximum: u16,
+    /// The lowest packet id that it uses.
+    pub(super) first_id: u16,
     pub(super) header: PublishHeader,
     pub(super) alias: Option<Box<Alias>>,
     pub(super) inflight: Option<Box<Inflight>>,
@@ -89,6 +91,7 @@ impl Publisher {
             copies,
             group,
             receive_maximum: u16::MAX,
+            first_id: FIRST,
             header,
             alias: None,
             inflight: None,
@@ -191,7 +194,8 @@ impl Publisher {
         } else {
             WaitsFor::Pubrec
         };
-        let inflight = self.inflight.get_or_insert_default();
+        let new = || Box::new(Inflight::new(self.first_id));
+        let inflight = self.inflight.get_or_insert_with(new);
         inflight.push(sequence, waits_for, intended, now)
     }
 

@@ -3,12 +3,13 @@
 use wire_message::{Instant, Qos};
 use wire_mqtt::{
     AckKind, DecodeError, Frame, PLAIN_ACK_BYTES, Packet, PacketId, PacketType, PlainPublish,
-    Publish, ReasonCode, Side, Version, encode_ack, frame, plain_ack,
+    Publish, ReasonCode, Side, encode_ack, frame, plain_ack,
 };
 
 use super::ClientPool;
 use super::batch::Batch;
 use super::connect::Accepted;
+use super::delayed_acks::DelayedAck;
 use super::deliver::Delivery;
 use super::member::{Flags, Phase};
 use super::raw::ACCEPTED;
@@ -101,6 +102,7 @@ impl ClientPool {
         let mut batch = Batch::default();
         let taken = self.handle_packets(local, bytes, &mut batch, now, out);
         self.end_batch(&mut batch, now);
+        self.flush_outbox(local, out);
         taken
     }
 
@@ -121,12 +123,12 @@ impl ClientPool {
                         let (packet, tail) = rest.split_at(size as usize);
                         rest = tail;
                         let is_first = plain.packet_id.is_none_or(|(_, id)| {
-                            self.acknowledge_delivery(local, plain.qos, id, false, version, out)
+                            self.acknowledge_delivery(local, plain.qos, id, false, now, out)
                         });
                         if is_first {
                             self.deliver(local, &Delivery::plain(&plain, size), batch, now);
                         }
-                        if plain.qos != Qos::ExactlyOnce {
+                        if self.may_batch(local, plain.qos) {
                             let last = (packet, plain.payload);
                             rest = &rest[self.extend_batch_from_bytes(batch, last, tail, out)..];
                         }
@@ -180,7 +182,9 @@ impl ClientPool {
                 let publish = Publish::decode(packet, version, Side::Client)?;
                 let size = u32::try_from(packet.len()).unwrap_or(u32::MAX);
                 self.handle_publish(local, size, &publish, batch, now, out)?;
-                if publish.qos == Qos::ExactlyOnce || publish.properties.response_topic.is_some() {
+                if !self.may_batch(local, publish.qos)
+                    || publish.properties.response_topic.is_some()
+                {
                     return Ok(0);
                 }
                 let last = (packet, publish.payload);
@@ -205,6 +209,11 @@ impl ClientPool {
         Ok(0)
     }
 
+    /// Whether the successors of a message may be acknowledged without being decoded.
+    fn may_batch(&self, local: u32, qos: Qos) -> bool {
+        qos != Qos::ExactlyOnce && self.group_of(local).ack_delay.is_zero()
+    }
+
     /// Acknowledges a QoS 1 or 2 message. Returns `false` for a QoS 2 retransmission.
     fn acknowledge_delivery(
         &mut self,
@@ -212,7 +221,7 @@ impl ClientPool {
         qos: Qos,
         packet_id: PacketId,
         dup: bool,
-        version: Version,
+        now: Instant,
         out: &mut Out,
     ) -> bool {
         if self.plan.target.raw {
@@ -231,13 +240,26 @@ impl ClientPool {
         } else {
             (AckKind::Puback, true)
         };
-        encode_ack(
-            kind,
-            packet_id,
-            ReasonCode::Success,
-            version,
-            &mut out.bytes,
-        );
+        let group = self.group_of(local);
+        if group.ack_delay.is_zero() {
+            encode_ack(
+                kind,
+                packet_id,
+                ReasonCode::Success,
+                group.version,
+                &mut out.bytes,
+            );
+        } else {
+            let due = now + group.ack_delay;
+            self.delayed_acks.push(
+                due,
+                DelayedAck {
+                    local,
+                    kind,
+                    packet_id,
+                },
+            );
+        }
         is_first
     }
 
@@ -256,9 +278,8 @@ impl ClientPool {
             .topic
             .filter(|_| publish.properties.topic_alias.is_none());
         let topic = topic.ok_or(ProtocolViolation)?;
-        let version = self.group_of(local).version;
         let is_first = publish.packet_id.is_none_or(|id| {
-            self.acknowledge_delivery(local, publish.qos, id, publish.dup, version, out)
+            self.acknowledge_delivery(local, publish.qos, id, publish.dup, now, out)
         });
         if is_first {
             let delivery = Delivery {
@@ -268,6 +289,7 @@ impl ClientPool {
                 qos: publish.qos,
                 dup: publish.dup,
                 retain: publish.retain,
+                is_request: publish.properties.response_topic.is_some(),
                 correlation: publish.properties.correlation_data,
             };
             let is_valid = self.deliver(local, &delivery, batch, now);

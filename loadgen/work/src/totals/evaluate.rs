@@ -36,6 +36,7 @@ impl Totals {
             sums.add_stream(count, plan, audience);
         }
         self.add_entries(&mut sums, plan, audience, uncertain);
+        sums.add_births(self.births_due, self.births);
         let faults = &self.faults;
         let mut checks = Checks {
             expected: sums.expected,
@@ -186,6 +187,16 @@ fn violations(of: &Checks, allow: Allow) -> Vec<String> {
 }
 
 impl Sums {
+    /// Adds the birth messages, which are only counted.
+    fn add_births(&mut self, due: u64, received: u64) {
+        self.expected += due.max(received);
+        self.delivered += received;
+        self.lost += due.saturating_sub(received);
+        if received < due && self.example.is_none() {
+            self.example = Some("birth messages are missing".to_owned());
+        }
+    }
+
     /// Adds the ordered deliveries and the responses of a stream.
     fn add_stream(&mut self, count: &StreamCount, plan: &Plan, audience: &Audience) {
         let ids = audience.of_stream(count.stream).iter();

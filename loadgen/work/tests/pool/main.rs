@@ -2,6 +2,7 @@
 
 mod broker;
 mod bursts;
+mod devices;
 mod faults;
 mod json;
 mod lanes;
