@@ -181,7 +181,7 @@ impl Inflight {
     /// Ids are sequential, so the queue index can be computed from the id.
     fn find(&mut self, packet_id: PacketId, waits_for: WaitsFor) -> Option<&mut Sent> {
         let oldest = usize::from(self.sent.front()?.packet_id);
-        let id = packet_id.value();
+        let id = Some(packet_id.value()).filter(|id| *id >= self.first_id)?;
         let tail = usize::from(id).checked_sub(oldest);
         let at = tail.unwrap_or_else(|| usize::from(self.ids()) + usize::from(id) - oldest);
         let sent = self.sent.get_mut(at)?;
@@ -192,6 +192,17 @@ impl Inflight {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_id_below_the_range_completes_nothing() {
+        let mut inflight = Inflight::new(UPPER_HALF);
+        for sequence in 0..3 {
+            push(&mut inflight, sequence);
+        }
+        assert!(inflight.finish_oldest().is_some() && inflight.finish_oldest().is_some());
+        let below = PacketId::new(1).unwrap();
+        assert_eq!(inflight.finish(below, WaitsFor::Puback), None);
+    }
 
     fn push(inflight: &mut Inflight, sequence: u32) -> PacketId {
         inflight.push(sequence, WaitsFor::Puback, Instant::ZERO, Instant::ZERO)
