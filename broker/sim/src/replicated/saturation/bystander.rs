@@ -216,7 +216,15 @@ impl Bystander {
                 (Some(Awaited::Connack), false)
             }
             Event::Delivered(ref arrival) => (arrival.message.map(Awaited::Delivery), false),
-            Event::Finished(id, reason) => (Some(Awaited::Acknowledgement(id)), reason.is_error()),
+            Event::Finished(id, reason) => {
+                // A PUBREL that is repeated on a new connection may find its exchange complete.
+                let is_repeated = reason == ReasonCode::PacketIdentifierNotFound
+                    && environment.context.history.message(id).transmissions.len() > 1;
+                (
+                    Some(Awaited::Acknowledgement(id)),
+                    reason.is_error() && !is_repeated,
+                )
+            }
             Event::Refused(_) => (None, true),
             Event::Subscribed { has_failed } => (Some(Awaited::Suback), has_failed),
             Event::Accepted(_)
