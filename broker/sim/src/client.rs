@@ -103,6 +103,8 @@ pub(crate) struct Client {
     pub(crate) reads_stream: bool,
     /// Its latest session.
     pub(crate) session: Option<SessionId>,
+    /// The latest of them that was to outlive a connection.
+    stored: Option<SessionId>,
     pub(crate) connection: Option<Connection>,
     /// In-flight publishes by packet id.
     pub(crate) outbound: BTreeMap<PacketId, PublishId>,
@@ -126,6 +128,7 @@ impl Client {
             version,
             reads_stream: false,
             session: None,
+            stored: None,
             connection: None,
             outbound: BTreeMap::new(),
             unreleased: BTreeSet::new(),
@@ -278,7 +281,7 @@ impl Client {
     /// Continues under another client ID, which has no session.
     pub(crate) fn rename(&mut self, id: String, to: &mut Recorder<'_>) {
         self.end_session(to);
-        (self.id, self.session) = (id, None);
+        (self.id, self.session, self.stored) = (id, None, None);
     }
 
     /// Forgets what is in flight in both directions, like a device that restarts between two connections.

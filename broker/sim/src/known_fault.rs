@@ -36,6 +36,8 @@ macro_rules! known_faults {
 known_faults! {
     /// A catch-up delivers one publisher's messages out of order if the wall clock of their sender or receiver has jumped.
     CatchUpReordersAfterClockJump in crate::replicated::clock_step_findings,
+    /// A clean session that is admitted without its leader's answer does not discard the client's stored session, which later resumes.
+    CleanStartKeepsStoredSession in crate::replicated::clean_start_findings,
     /// A session whose queue is imported from several damaged copies gets one publisher's messages out of order.
     ImportReordersQueue in crate::replicated::last_copies_findings,
     /// The acknowledgement of a message that is stored across a saturated link waits behind that link's QoS 0 messages.

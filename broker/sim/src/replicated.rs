@@ -150,6 +150,11 @@ pub fn run_slow_link(seed: u64, with_trace: bool) -> ReplicatedRun {
     run(context)
 }
 
+/// What the known faults violate in a seed of [`run_replicated`]. Few have a clean start without a leader, so this counts from one that does.
+pub(crate) fn clean_start_findings(seed: u64) -> Findings {
+    findings(Context::new(404 + seed, false))
+}
+
 /// What the known faults violate in a seed of [`run_last_copies`].
 pub(crate) fn last_copies_findings(seed: u64) -> Findings {
     let mut context = Context::new(seed, false);

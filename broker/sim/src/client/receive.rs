@@ -134,7 +134,9 @@ impl Client {
 
     fn connected(&mut self, is_present: bool, to: &mut Recorder<'_>) {
         let now = to.history.next();
-        if !is_present {
+        if is_present {
+            self.session = self.stored;
+        } else {
             self.end_session(to);
             self.session = None;
             self.unreleased.clear();
@@ -148,8 +150,11 @@ impl Client {
         });
         let session = to.history.session(id);
         session.is_stored = connection.options.expiry_s > 0;
+        if session.is_stored {
+            self.stored = Some(id);
+        }
         session.reads_stream = self.reads_stream;
-        // The DISCONNECT that was to end it has been lost.
+        // The packet that was to end it has had no effect. The script judges whether that may be.
         if let Some(ended) = session.ended.take() {
             session.doubt_subscriptions(ended);
         }

@@ -6,9 +6,10 @@ use wire_mqtt::ReasonCode;
 use super::{Request, Script};
 use crate::client::{Arrival, Event};
 use crate::history::{PublishId, SessionId, WillState};
+use crate::known_fault::KnownFault;
 use crate::replicated::faults::Trigger;
 use crate::replicated::node_client::Environment;
-use crate::violation::Checked;
+use crate::violation::{Checked, ensure};
 
 impl Script {
     /// Handles an event of a client that `had` a session before it read this.
@@ -105,6 +106,16 @@ impl Script {
         }
         context.stats.proxied += u64::from(host != self.client.node().node);
         if let Some(had) = had {
+            let has_returned = is_present && !context.history.session(had).is_stored;
+            let is_discarded = ensure(!has_returned, "session", || {
+                format!(
+                    "{} finds a session from before its clean start",
+                    self.client.id
+                )
+            });
+            context
+                .findings
+                .record(KnownFault::CleanStartKeepsStoredSession, is_discarded);
             let oracle = &environment.oracle;
             oracle.connected(had, is_present, self.has_unanswered_connect, context)?;
         }
