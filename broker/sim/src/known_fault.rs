@@ -37,7 +37,7 @@ known_faults! {
     /// A catch-up delivers one publisher's messages out of order if the wall clock of their sender or receiver has jumped.
     CatchUpReordersAfterClockJump in crate::replicated::clock_step_findings,
     /// A clean session that is admitted without its leader's answer does not discard the client's stored session, which later resumes.
-    CleanStartKeepsStoredSession in crate::replicated::clean_start_findings,
+    CleanStartKeepsStoredSession in crate::replicated::findings_from::<404>,
     /// A session whose queue is imported from several damaged copies gets one publisher's messages out of order.
     ImportReordersQueue in crate::replicated::last_copies_findings,
     /// The acknowledgement of a message that is stored across a saturated link waits behind that link's QoS 0 messages.
@@ -48,6 +48,8 @@ known_faults! {
     SlowLinkDelaysSuback in crate::replicated::slow_link_findings,
     /// A publisher whose acknowledgement waits behind a saturated link is disconnected after `store.wait_max`.
     SlowLinkDisconnectsPublisher in crate::replicated::slow_link_findings,
+    /// A node that is marked as failed before it has ever routed delivers its unacknowledged publishes when it rejoins, after later ones.
+    StartingNodeKeepsVoidPublish in crate::replicated::findings_from::<312>,
 }
 
 /// The first violation that each known fault has caused in a run.

@@ -150,9 +150,9 @@ pub fn run_slow_link(seed: u64, with_trace: bool) -> ReplicatedRun {
     run(context)
 }
 
-/// What the known faults violate in a seed of [`run_replicated`]. Few have a clean start without a leader, so this counts from one that does.
-pub(crate) fn clean_start_findings(seed: u64) -> Findings {
-    findings(Context::new(404 + seed, false))
+/// What the known faults violate in a seed of [`run_replicated`], counted from `FIRST`. That is for a fault which few seeds show.
+pub(crate) fn findings_from<const FIRST: u64>(seed: u64) -> Findings {
+    findings(Context::new(FIRST + seed, false))
 }
 
 /// What the known faults violate in a seed of [`run_last_copies`].

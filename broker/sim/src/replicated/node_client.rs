@@ -137,6 +137,9 @@ impl NodeClient {
                 for id in self.outbound.values() {
                     environment.oracle.sent(*id, self.host(), context);
                 }
+            } else if let Event::Accepted(_) = event {
+                let host = self.leader.map_or(self.node(), |it| it.member);
+                environment.oracle.serving.insert(host);
             } else if let (Event::Subscribed { has_failed: false }, Some(session), true) =
                 (event, self.session, is_stored)
             {

@@ -5,11 +5,11 @@ mod group;
 mod retained;
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_link::NodeId;
-use shard_replication::{PartitionId, PartitionMap, Version};
+use shard_replication::{Member, PartitionId, PartitionMap, Version};
 use wire_message::{Instant, Qos};
 
 use self::group::Group;
@@ -100,6 +100,8 @@ pub(super) struct Oracle {
     pub(super) retained: Retained,
     /// Per node: the latest map version at which all its shards knew it to be live.
     pub(super) live_versions: BTreeMap<NodeId, Version>,
+    /// The processes that have acknowledged a message of a session that they run.
+    pub(super) serving: BTreeSet<Member>,
     pub(super) group: Group,
     /// Per message: the position of its first arrival at the action's target.
     at_target: BTreeMap<PublishId, usize>,

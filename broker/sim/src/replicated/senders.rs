@@ -15,6 +15,7 @@ use super::node_client::{Abandoned, Environment, NodeClient, session};
 use super::world::running;
 use crate::client::Event;
 use crate::history::{Ending, PublishId, Published};
+use crate::known_fault::KnownFault;
 use crate::violation::{Checked, ensure};
 
 const TOPIC: &str = "$commands";
@@ -31,6 +32,8 @@ pub(super) struct Senders {
     values: BTreeMap<PublishId, (usize, usize)>,
     /// The messages that were unacknowledged when their node was marked as failed.
     void: BTreeSet<PublishId>,
+    /// Those of them whose node had not acknowledged anything since its start.
+    void_at_start: BTreeSet<PublishId>,
     /// Per publisher: the latest value on the subscriber's connection. A new connection may begin with repetitions.
     latest: [usize; PUBLISHERS],
     /// The connections that clients have left.
@@ -93,7 +96,16 @@ impl Senders {
             let (script, context) = (&mut self.scripts[number], &mut *environment.context);
             let has_failed = script.host.is_some_and(|it| !map.is_live(it));
             for id in script.client.outbound.values().filter(|_| has_failed) {
-                context.stats.void_publishes += u64::from(self.void.insert(*id));
+                let is_new = self.void.insert(*id);
+                context.stats.void_publishes += u64::from(is_new);
+                if is_new
+                    && !script
+                        .host
+                        .iter()
+                        .any(|it| environment.oracle.serving.contains(it))
+                {
+                    self.void_at_start.insert(*id);
+                }
             }
             let is_idle = script.host.is_some() && script.client.outbound.is_empty();
             if has_ended {
@@ -173,9 +185,15 @@ impl Senders {
         {
             let (publisher, value) = self.values[&id];
             let latest = &mut self.latest[publisher];
-            ensure(value >= *latest || !self.void.contains(&id), "void", || {
+            let is_in_order = ensure(value >= *latest || !self.void.contains(&id), "void", || {
                 format!("{id} with value {value} arrives after value {latest}")
-            })?;
+            });
+            if self.void_at_start.contains(&id) {
+                let findings = &mut environment.context.findings;
+                findings.record(KnownFault::StartingNodeKeepsVoidPublish, is_in_order);
+            } else {
+                is_in_order?;
+            }
             *latest = value.max(*latest);
         }
         Ok(())
