@@ -71,9 +71,11 @@ impl SyncedLog {
             // Its next free number covers these entries, and may be that of an earlier one.
             let next = |it: &LogEntry| LogEntry::next_number(&it.data);
             let least = entries.iter().filter_map(next).max();
-            let most = self.entries[..length(index)].iter().filter_map(next).max();
+            let own = LogEntry::next_number(data);
+            let mut earlier = self.entries[..length(index)].iter().rev();
             least.is_some()
-                && (least..=most).contains(&LogEntry::next_number(data))
+                && least <= own
+                && earlier.any(|it| next(it) >= own)
                 && Effect::of([data]).is_net_of(&all, &self.effect)
         })
     }
