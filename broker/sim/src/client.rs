@@ -21,7 +21,7 @@ use wire_mqtt::{
 pub(crate) use self::event::{Arrival, Event};
 use self::subscribe::Request;
 use crate::history::{
-    ClientNumber, Ending, History, PublishId, Published, Seq, SessionId, WillState,
+    ClientNumber, Ending, History, PublishId, Published, Seq, SessionId, WillState, mount_of,
 };
 use crate::links::LinkId;
 use crate::trace::Trace;
@@ -99,6 +99,8 @@ pub(crate) struct Client {
     pub(crate) number: ClientNumber,
     pub(crate) id: String,
     pub(crate) version: Version,
+    /// Also its user name. The history has the client's topics with the mount point.
+    pub(crate) tenant: Option<&'static str>,
     /// Whether its sessions read a stream or a queue.
     pub(crate) reads_stream: bool,
     /// Its latest session.
@@ -126,6 +128,7 @@ impl Client {
             number,
             id,
             version,
+            tenant: None,
             reads_stream: false,
             session: None,
             stored: None,
@@ -166,9 +169,11 @@ impl Client {
     pub(crate) fn connect(&mut self, mut options: ConnectOptions, to: &mut Recorder<'_>) -> LinkId {
         assert!(self.connection.is_none(), "a client uses one connection");
         let link = to.history.begin_connection(Some(self.number));
+        let mount = mount_of(self.tenant);
         let will = options.will.take().map(|(mut will, delay_s)| {
             (will.publisher, will.will) = (self.number, Some(WillState::Open));
             will.since = to.now;
+            will.topic.insert_str(0, &mount);
             (to.history.publish(will), delay_s)
         });
         to.history.connection(link).will = will;
@@ -184,7 +189,8 @@ impl Client {
             (message, message.payload(id), delay_s)
         });
         let will = will.as_ref().map(|(message, payload, delay_s)| Will {
-            topic: TopicRef::new(&message.topic).expect("the simulator's topics are valid"),
+            topic: TopicRef::new(&message.topic[mount.len()..])
+                .expect("the simulator's topics are valid"),
             payload,
             qos: message.qos,
             retain: message.retain,
@@ -196,6 +202,7 @@ impl Client {
         let connect = Connect {
             clean_start: options.clean_start,
             keep_alive_s: options.keep_alive_s,
+            username: self.tenant,
             will,
             properties: ConnectProperties {
                 session_expiry_interval_s: (options.expiry_s > 0).then_some(options.expiry_s),
@@ -339,6 +346,11 @@ impl Client {
     }
 
     fn log(&self, text: Arguments<'_>, to: &mut Recorder<'_>) {
-        to.trace.line(to.now, format_args!("{} {text}", self.id));
+        match self.tenant {
+            Some(tenant) => to
+                .trace
+                .line(to.now, format_args!("{tenant}:{} {text}", self.id)),
+            None => to.trace.line(to.now, format_args!("{} {text}", self.id)),
+        }
     }
 }

@@ -11,6 +11,7 @@ use crate::action::Action;
 use crate::client::Recorder;
 use crate::defect::Defect;
 use crate::history::History;
+use crate::known_fault::Findings;
 use crate::links::Links;
 use crate::monitor::Monitors;
 use crate::plan::Plan;
@@ -50,6 +51,8 @@ pub(crate) struct SimContext {
     /// Recent events.
     pub(crate) trace: Trace,
     pub(crate) stats: Stats,
+    /// What the known faults have violated.
+    pub(crate) findings: Findings,
     /// Whether faults have ended and all messages are delivered.
     pub(crate) is_quiescent: bool,
     /// Whether the broker was told to stop.
@@ -78,6 +81,7 @@ impl SimContext {
             monitors: Monitors::default(),
             trace: Trace::new(is_traced),
             stats: Stats::default(),
+            findings: Findings::default(),
             is_quiescent: false,
             is_stopping: false,
             progress: 0,

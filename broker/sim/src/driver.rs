@@ -32,6 +32,7 @@ use crate::context::SimContext;
 use crate::history::ClientNumber;
 use crate::links::LinkId;
 use crate::plan::IDLE_PER_MILLE;
+use crate::property::check_invariants;
 use crate::rings::{Feedback, Slot};
 use crate::system_clock::ShardClock;
 use crate::violation::{Checked, ensure};
@@ -277,7 +278,7 @@ impl Driver {
     /// Ends the engine's turn, then flushes output and completes pending closes.
     fn end_turn(&mut self, context: &mut SimContext) -> Checked {
         self.engine.end_turn(context.time(), &mut self.outputs);
-        self.engine.check_invariants();
+        check_invariants(&self.engine, context.plan.tenancy, &mut context.findings);
         self.send_offers(context);
         if self.engine.waits_for_idle() && context.rng.chance(IDLE_PER_MILLE) {
             self.engine.handle_idle();

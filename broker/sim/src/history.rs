@@ -3,13 +3,18 @@
 //! Events have sequence numbers, so "published after SUBACK arrived" is a comparison of two
 //! numbers.
 
+mod acl;
+mod command;
 mod message;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use wire_message::{FilterRef, Instant, Qos, TopicRef};
+use wire_mqtt::ReasonCode;
 
+pub(crate) use self::acl::{Acl, AclVersion, Right};
+pub(crate) use self::command::{Command, CommandState, Report};
 pub(crate) use self::message::{
     MARKER, PublishId, Published, Transmission, WillState, marked_in, publish_id_in,
 };
@@ -34,6 +39,16 @@ impl ClientNumber {
     }
 }
 
+/// What precedes the topics of a tenant's clients in the broker, and in the history.
+pub(crate) fn mount_of(tenant: Option<&str>) -> String {
+    tenant.map_or_else(String::new, |it| format!("tenants/{it}/"))
+}
+
+/// The tenant whose mount point a topic begins with.
+pub(crate) fn tenant_of(topic: &str) -> Option<&str> {
+    Some(topic.strip_prefix("tenants/")?.split_once('/')?.0)
+}
+
 /// A subscription of a session.
 #[derive(Clone, Debug)]
 pub(crate) struct Subscription {
@@ -52,6 +67,8 @@ pub(crate) struct Subscription {
     pub(crate) requested: Seq,
     /// When SUBACK arrived: it is in force from here.
     pub(crate) granted: Option<Seq>,
+    /// When SUBACK arrived with an error.
+    pub(crate) refused: Option<(Seq, ReasonCode)>,
     /// When UNSUBSCRIBE was sent: it may be out of force from here.
     pub(crate) unsubscribe_sent: Option<Seq>,
     /// When another SUBSCRIBE for the same filter was sent: other options may hold from here.
@@ -123,6 +140,7 @@ pub(crate) struct Delivery {
 pub(crate) struct Session {
     pub(crate) client: ClientNumber,
     pub(crate) client_id: String,
+    pub(crate) tenant: Option<&'static str>,
     /// Whether it outlives its latest connection.
     pub(crate) is_stored: bool,
     /// Whether it reads a stream or a queue, which have properties of their own.
@@ -180,6 +198,8 @@ pub(crate) struct Connection {
     pub(crate) client: Option<ClientNumber>,
     /// The session, since CONNACK arrived.
     pub(crate) session: Option<SessionId>,
+    /// When it was opened.
+    pub(crate) begun: Seq,
     /// When CONNACK arrived.
     pub(crate) connected: Option<(Seq, Instant)>,
     /// The Session Present flag.
@@ -214,6 +234,10 @@ pub(crate) struct History {
     pub(crate) sessions: Vec<Session>,
     /// By [`LinkId`].
     pub(crate) connections: Vec<Connection>,
+    pub(crate) acl: Acl,
+    pub(crate) commands: Vec<Command>,
+    /// In a run with tenants: when a process has crashed, or a partition has changed its leader.
+    pub(crate) interruptions: Vec<Seq>,
     /// Indexed by process number.
     pub(crate) restarts: Vec<Restart>,
     /// The size of the steps of a standalone broker's wall clock, once there has been one.
@@ -264,6 +288,7 @@ impl History {
         self.sessions.push(Session {
             client,
             client_id: client_id.to_owned(),
+            tenant: None,
             is_stored: false,
             reads_stream: false,
             begun,
@@ -279,9 +304,10 @@ impl History {
 
     /// Adds a connection; to be called once for each transport, in order.
     pub(crate) fn begin_connection(&mut self, client: Option<ClientNumber>) -> LinkId {
-        let process = self.process();
+        let (process, begun) = (self.process(), self.next());
         self.connections.push(Connection {
             process,
+            begun,
             client,
             session: None,
             connected: None,

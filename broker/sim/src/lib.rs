@@ -7,7 +7,7 @@
 //!
 //! Most runs have a store, which survives process kills and power losses.
 //!
-//! A cluster is simulated by [`run_replicated`].
+//! A cluster is simulated by [`run_replicated`]. [`run_tenants`] and [`run_replicated_tenants`] have tenants, an ACL and commands.
 //!
 //! Sockets and threads are not covered. Start with [`run()`]; `world` has the phases of a run.
 
@@ -34,6 +34,7 @@ mod script;
 mod stats;
 mod storage;
 mod system_clock;
+mod tenancy;
 mod trace;
 mod violation;
 mod world;
@@ -43,8 +44,10 @@ pub use defect::Defect;
 pub use known_fault::KnownFault;
 pub use replicated::{
     ReplicatedDefect, ReplicatedRun, ReplicatedStats, find_violation, run_last_copies,
-    run_permanent_fault, run_replicated, run_slow_link, run_zone_loss,
+    run_permanent_fault, run_replicated, run_replicated_tenants, run_slow_link, run_zone_loss,
 };
 pub use run::{Failure, run};
-pub use stats::Stats;
+pub use stats::{Stats, TenancyStats};
+pub use tenancy::{TenancyDefect, TenancyRun};
 pub use violation::Violation;
+pub use world::run_tenants;

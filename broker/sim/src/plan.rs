@@ -12,6 +12,7 @@ use store_model::limits::{RECENT_BODIES_MAX, REQUESTS_MAX};
 use wire_message::Qos;
 
 use crate::defect::Defect;
+use crate::tenancy::Scenario;
 
 /// How the broker's process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,6 +89,8 @@ pub(crate) struct Plan {
     pub(crate) store: Option<StorePlan>,
     /// Engine settings.
     pub(crate) settings: Settings,
+    /// In a run with tenants, which has a workload of its own.
+    pub(crate) tenancy: Option<Scenario>,
     /// The injected defect.
     pub(crate) defect: Option<Defect>,
 }
@@ -151,9 +154,22 @@ impl Plan {
             topics: rng.pick(&[2, 5, 12]),
             payload_bytes_max: rng.pick(&[16, 300, 6_000]),
             settings,
+            tenancy: None,
             defect,
         };
         plan.exposing_defect()
+    }
+
+    /// Derives a plan with a store, which commands need, at least two restarts, no action, and one to four shards.
+    pub(crate) fn with_tenants(seed: u64, scenario: Scenario) -> Self {
+        let mut rng = Rng::new(seed);
+        loop {
+            let plan = Self::new(rng.number(), 1 + rng.below(4), None);
+            if plan.store.as_ref().is_some_and(|it| it.ends.len() >= 2) && !plan.has_action() {
+                let tenancy = Some(scenario);
+                return Self { tenancy, ..plan };
+            }
+        }
     }
 
     /// An early SUBACK does harm only if a client publishes before the rings have carried the subscription.

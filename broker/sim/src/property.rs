@@ -2,6 +2,7 @@
 //!
 //! Standalone and cluster runs share [`check_deliveries`], [`check_order`], [`check_received`], [`check_retained`] and the checks of wills.
 //! The others need the pipes, rings and counters of a standalone run; `replicated/oracle` has those that need the logs and maps of a cluster.
+//! [`TenancyOracle`] adds `tenants`, `access` and `commands`, in both kinds of run.
 //!
 //! Only the settings, the injected faults and what clients saw can excuse anything. Where they excuse a loss, the broker must also
 //! have counted it.
@@ -9,8 +10,10 @@
 //! These are checked inline instead: `bounds`, `contract`, `expired`, `leaks`, `liveness`,
 //! `isolation`, `takeover` and `well_formed`.
 
+mod access;
 mod acknowledged;
 mod balance;
+mod commands;
 mod delayed;
 mod delivered;
 mod duplicates;
@@ -20,6 +23,8 @@ mod ordered;
 mod retained;
 mod rule_outputs;
 mod shared;
+mod tenancy;
+mod tenants;
 mod unsolicited;
 mod wills;
 
@@ -27,13 +32,16 @@ use core::time::Duration;
 
 use shard_engine::Counters;
 
+pub(crate) use self::access::check_invariants;
 pub(crate) use self::acknowledged::{check_received, missing};
 pub(crate) use self::balance::check_reasons;
+pub(crate) use self::commands::check_receipt;
 pub(crate) use self::entries::check as check_entries;
 pub(crate) use self::ordered::{check as check_order, check_across_clock_jumps};
 pub(crate) use self::retained::check as check_retained;
 pub(crate) use self::rule_outputs::check as check_rule_outputs;
 pub(crate) use self::shared::check as check_groups;
+pub(crate) use self::tenancy::TenancyOracle;
 pub(crate) use self::wills::{check as check_wills, check_open as check_open_wills};
 use crate::context::SimContext;
 use crate::history::History;
@@ -66,20 +74,25 @@ pub(crate) const fn dropped_full(counters: &Counters) -> u64 {
     counters.delivery_dropped_queue_full + counters.delivery_dropped_waiting_full
 }
 
+/// What a standalone run excuses.
+pub(crate) fn excuses(context: &SimContext) -> Excuses {
+    let full = context.storage.as_ref().map_or(0, Storage::full);
+    Excuses {
+        has_small_queues: context.plan.has_small_queues(),
+        was_disk_full: context.stats.disk_full + full > 0,
+        // The store keeps whole milliseconds.
+        clock_error: Duration::from_millis(1) + context.clock_steps.size(),
+        ..Excuses::default()
+    }
+}
+
 /// Checks the history of a quiescent standalone run.
 ///
 /// Returns the number of required deliveries.
 pub(crate) fn check(context: &mut SimContext, counters: &Counters) -> Result<u64, Violation> {
     wills::judge(context);
     let (history, plan) = (&context.history, &context.plan);
-    let full = context.storage.as_ref().map_or(0, Storage::full);
-    let excuses = Excuses {
-        has_small_queues: plan.has_small_queues(),
-        was_disk_full: context.stats.disk_full + full > 0,
-        // The store keeps whole milliseconds.
-        clock_error: Duration::from_millis(1) + context.clock_steps.size(),
-        ..Excuses::default()
-    };
+    let excuses = excuses(context);
     delivered::check(history, plan, counters)?;
     let (required, missed) = acknowledged::check(history, excuses)?;
     check_deliveries(history, excuses)?;

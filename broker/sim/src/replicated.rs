@@ -10,6 +10,7 @@
 //! [`run_permanent_fault`] has one fault that does not heal instead, beside random moves and delays.
 //! [`run_last_copies`] damages every copy, so that the partitions return only through the import. It has a workload of its own.
 //! So has [`run_slow_link`], in which bulk traffic saturates the path between two nodes.
+//! [`run_replicated_tenants`] has the random faults with the workload and the properties of `tenancy`.
 //!
 //! A *stored* client or subscription has a persistent session; a *clean* one does not. A *probe* is a message that is
 //! published after the faults, to check that service has returned.
@@ -70,6 +71,7 @@ mod roaming;
 mod saturation;
 mod senders;
 mod streams;
+mod tenancy;
 mod world;
 
 use self::context::Context;
@@ -77,6 +79,7 @@ pub use self::context::ReplicatedStats;
 pub use self::defect::ReplicatedDefect;
 use self::last_copies::LastCopies;
 use self::saturation::Saturation;
+pub use self::tenancy::run_replicated_tenants;
 use self::world::World;
 use crate::known_fault::Findings;
 use crate::violation::{Checked, Violation, catch_panic};

@@ -3,21 +3,21 @@
 use core::ops::AddAssign;
 
 macro_rules! stats {
-    ($($(#[doc = $help:literal])+ $field:ident,)+) => {
+    ($name:ident: $($(#[doc = $help:literal])+ $field:ident,)+) => {
         /// Coverage counters for the events that the properties depend on.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-        pub struct Stats {
+        pub struct $name {
             $($(#[doc = $help])+ pub $field: u64,)+
         }
 
-        impl Stats {
+        impl $name {
             /// Each name with its number.
             pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
                 [$((stringify!($field), self.$field),)+].into_iter()
             }
         }
 
-        impl AddAssign for Stats {
+        impl AddAssign for $name {
             fn add_assign(&mut self, other: Self) {
                 $(self.$field += other.$field;)+
             }
@@ -26,6 +26,7 @@ macro_rules! stats {
 }
 
 stats! {
+    Stats:
     /// Events.
     steps,
     /// Messages that clients published.
@@ -118,4 +119,44 @@ stats! {
     overloaded,
     /// Times that the injected defect took effect.
     defects_injected,
+}
+
+stats! {
+    TenancyStats:
+    /// Messages that arrived at the clients of tenants.
+    tenant_deliveries,
+    /// Those that were wills.
+    tenant_wills,
+    /// Those that were delayed.
+    tenant_delayed,
+    /// Those that were retained.
+    tenant_retained,
+    /// Outputs of the rule that arrived.
+    alerts,
+    /// Messages that a stored session had to get, and got.
+    required_deliveries,
+    /// Publishes that the ACL refused.
+    denied_publishes,
+    /// Subscriptions that it refused.
+    denied_subscribes,
+    /// Wills that it denied when they were due.
+    denied_wills,
+    /// Messages that a denied subscription did not get.
+    withheld,
+    /// Responses of the API with the state `queued`.
+    shown_queued,
+    /// With `sent`.
+    shown_sent,
+    /// With `delivered`.
+    shown_delivered,
+    /// With `answered`.
+    shown_answered,
+    /// With `expired`.
+    shown_expired,
+    /// With `withdrawn`.
+    shown_withdrawn,
+    /// With `dropped`, or with none.
+    shown_dropped,
+    /// Responses after a crash or a change of a leader since the command.
+    shown_after_interruption,
 }

@@ -4,6 +4,7 @@ mod failure;
 mod quiesce;
 mod readings;
 mod restart;
+mod tenancy;
 
 use core::time::Duration;
 
@@ -13,6 +14,7 @@ use store_model::limits::CHUNK_ENTRIES_MAX;
 use wire_message::ClientId;
 use wire_mqtt::ReasonCode;
 
+pub use self::tenancy::run_tenants;
 use crate::context::SimContext;
 use crate::driver::Driver;
 use crate::faulty_client::FaultyClient;

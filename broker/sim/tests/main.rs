@@ -9,3 +9,4 @@ mod known_faults;
 mod replicated;
 mod replicated_defects;
 mod sim;
+mod tenancy;

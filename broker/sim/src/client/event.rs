@@ -49,6 +49,7 @@ pub(crate) struct Arrival {
     pub(crate) message: Option<PublishId>,
     /// Whether the session has had it before.
     pub(crate) is_repeated: bool,
+    /// With the mount point of the client's tenant.
     pub(crate) topic: String,
     pub(crate) payload: Vec<u8>,
     pub(crate) qos: Qos,
@@ -59,6 +60,8 @@ pub(crate) struct Arrival {
     pub(crate) packet_id: Option<PacketId>,
     /// Its position in a stream or a queue.
     pub(crate) offset: Option<u64>,
+    pub(crate) response_topic: Option<String>,
+    pub(crate) correlation_data: Option<Vec<u8>>,
     /// Seconds left.
     pub(super) expiry_s: Option<u32>,
     /// Subscription identifiers.
@@ -81,6 +84,8 @@ impl From<Delivery<'_>> for Arrival {
             dup: publish.dup,
             packet_id: publish.packet_id,
             offset: offsets.last().and_then(|(_, it)| it.parse().ok()),
+            response_topic: (publish.properties.response_topic).map(|it| it.as_str().to_owned()),
+            correlation_data: publish.properties.correlation_data.map(<[u8]>::to_vec),
             expiry_s: publish.properties.expiry_interval_s,
             identifiers: publish.properties.subscription_ids.iter().collect(),
             has_property: user_properties.iter().eq([USER_PROPERTY]),

@@ -5,7 +5,7 @@ use wire_message::TopicRef;
 use wire_mqtt::{Publish, PublishProperties, UserProperties};
 
 use super::{Client, Connection, Recorder};
-use crate::history::{PublishId, Published, Transmission};
+use crate::history::{PublishId, Published, Transmission, mount_of};
 
 /// The user property of messages that have one.
 pub(super) const USER_PROPERTY: (&str, &str) = ("colour", "blue");
@@ -26,16 +26,17 @@ impl Client {
             Some(delay_s) => format!("$delayed/{delay_s}/{}", message.topic),
             None => message.topic.clone(),
         };
-        let name = TopicRef::new(&topic).expect("the simulator's topics are valid");
         let publish = Publish {
             qos: message.qos,
             retain: message.retain,
             properties: PublishProperties {
                 expiry_interval_s: message.expiry_s,
+                response_topic: message.response_topic.as_deref().map(topic_name),
+                correlation_data: message.correlation_data.as_deref(),
                 user_properties: UserProperties::new(pairs),
                 ..PublishProperties::default()
             },
-            ..Publish::new(name, &payload)
+            ..Publish::new(topic_name(&topic), &payload)
         };
         let packet_id = match self
             .protocol
@@ -46,11 +47,12 @@ impl Client {
         };
         (message.publisher, message.session) = (self.number, self.session);
         message.since = to.now;
+        let (qos, retain, size) = (message.qos, message.retain, payload.len());
+        message.topic.insert_str(0, &mount_of(self.tenant));
         to.history.publish(message);
         to.history.expect(id);
         connection.record_transmission(id, to);
         self.outbound.extend(packet_id.map(|it| (it, id)));
-        let (qos, retain, size) = (publish.qos, publish.retain, payload.len());
         self.log(
             format_args!("PUBLISH {id} {topic} {qos:?} {packet_id:?} retain {retain} size {size}"),
             to,
@@ -71,4 +73,8 @@ impl Connection {
         let awaiting = &mut to.history.connection(self.link).awaiting;
         awaiting.push_back((self.end(), id));
     }
+}
+
+fn topic_name(text: &str) -> TopicRef<'_> {
+    TopicRef::new(text).expect("the simulator's topics are valid")
 }

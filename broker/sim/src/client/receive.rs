@@ -6,7 +6,8 @@ use wire_mqtt::{PacketId, PacketType, ReasonCode, Version};
 
 use super::{Arrival, Client, Connection, Event, Recorder};
 use crate::faulty_client::FAULTY_PAYLOAD;
-use crate::history::{Delivery, History, PublishId, Published};
+use crate::history::{Delivery, History, PublishId, Published, mount_of};
+use crate::rules::ALERTS;
 use crate::violation::{Checked, Violation, ensure};
 
 /// A packet that does not borrow from the input.
@@ -99,7 +100,9 @@ impl Client {
             Packet::Answer(id, codes) => events.push(self.answered(id, &codes, to)?),
             Packet::Published(id, reason) => {
                 let message = self.outbound.remove(&id).expect("it is in flight");
-                if !reason.is_error() {
+                if reason.is_error() {
+                    to.history.published[message.0].refused = Some((to.history.next(), reason));
+                } else {
                     events.extend(accept(message, to.history));
                 }
                 events.push(Event::Finished(message, reason));
@@ -153,6 +156,7 @@ impl Client {
         if session.is_stored {
             self.stored = Some(id);
         }
+        session.tenant = self.tenant;
         session.reads_stream = self.reads_stream;
         // The packet that was to end it has had no effect. The script judges whether that may be.
         if let Some(ended) = session.ended.take() {
@@ -169,6 +173,21 @@ impl Client {
     }
 
     fn delivered(&mut self, arrival: &mut Arrival, to: &mut Recorder<'_>) -> Checked {
+        let mount = mount_of(self.tenant);
+        let message = arrival
+            .message
+            .and_then(|id| to.history.published.get(id.0));
+        ensure(
+            message.is_none_or(|it| it.topic.starts_with(&mount)),
+            "tenants",
+            || {
+                format!(
+                    "{} below {mount} got a message of another tenant: {message:?}",
+                    self.id
+                )
+            },
+        )?;
+        arrival.topic.insert_str(0, &mount);
         self.check_intact(arrival, to.history)?;
         let (arrived, is_acknowledged) = (to.history.next(), self.acknowledges_at_once());
         let session = to.history.session(self.session.expect("CONNACK is first"));
@@ -209,6 +228,7 @@ impl Client {
         let clears = |it: &Published| it.payload_bytes == 0 && it.topic == arrival.topic;
         let is_intact = match arrival.message.zip(message) {
             None if self.reads_stream => arrival.offset.is_none(),
+            None if arrival.topic.contains(ALERTS) => arrival.payload.is_empty(),
             None if arrival.payload.is_empty() => history.published.iter().any(clears),
             None => arrival.payload == FAULTY_PAYLOAD,
             Some((id, message)) => {

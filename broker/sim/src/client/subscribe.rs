@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use wire_mqtt::{FilterRequest, PacketId, ReasonCode, SubscribeProperties, UserProperties};
 
 use super::{Client, Event, Recorder};
-use crate::history::Subscription;
+use crate::history::{Subscription, mount_of};
 use crate::violation::{Violation, ensure};
 
 /// A pending request, with the indices of the subscriptions that it affects.
@@ -16,6 +16,15 @@ pub(super) enum Request {
 }
 
 impl Client {
+    /// A filter as the history has it.
+    pub(crate) fn mounted_filter(&self, text: &str) -> String {
+        let mount = mount_of(self.tenant);
+        match split_group(text) {
+            (Some(group), filter) => format!("$share/{group}/{mount}{filter}"),
+            (None, filter) => mount + filter,
+        }
+    }
+
     /// Sends SUBSCRIBE if it is connected. That may replace subscriptions.
     pub(crate) fn subscribe(
         &mut self,
@@ -23,6 +32,10 @@ impl Client {
         identifier: Option<u32>,
         to: &mut Recorder<'_>,
     ) {
+        let texts: Vec<_> = requests
+            .iter()
+            .map(|it| self.mounted_filter(it.filter))
+            .collect();
         let (true, Some(connection), Some(session)) =
             (self.is_connected(), &mut self.connection, self.session)
         else {
@@ -31,21 +44,21 @@ impl Client {
         let requested = to.history.next();
         let recorded = &mut to.history.session(session).subscriptions;
         let first = recorded.len();
-        for request in requests {
-            for earlier in recorded.iter_mut().filter(|it| it.text() == request.filter) {
+        for (request, text) in requests.iter().zip(texts) {
+            for earlier in recorded.iter_mut().filter(|it| it.text() == text) {
                 earlier.replaced.get_or_insert(requested);
             }
-            let shared = request.filter.strip_prefix("$share/");
-            let shared = shared.and_then(|rest| rest.split_once('/'));
+            let (group, filter) = split_group(&text);
             recorded.push(Subscription {
-                filter: shared.map_or(request.filter, |it| it.1).to_owned(),
-                group: shared.map(|it| it.0.to_owned()),
+                filter: filter.to_owned(),
+                group: group.map(str::to_owned),
                 qos: request.qos,
                 no_local: request.no_local,
                 retain_as_published: request.retain_as_published,
                 identifier,
                 requested,
                 granted: None,
+                refused: None,
                 unsubscribe_sent: None,
                 replaced: None,
                 unsubscribed: None,
@@ -68,6 +81,7 @@ impl Client {
 
     /// Sends UNSUBSCRIBE if it is connected. That also ends the replaced subscriptions to the filter.
     pub(crate) fn unsubscribe(&mut self, filter: &str, to: &mut Recorder<'_>) {
+        let text = self.mounted_filter(filter);
         let (true, Some(connection), Some(session)) =
             (self.is_connected(), &mut self.connection, self.session)
         else {
@@ -76,7 +90,7 @@ impl Client {
         let requested = to.history.next();
         let recorded = &mut to.history.session(session).subscriptions;
         let indices: Vec<_> = (0..recorded.len())
-            .filter(|index| recorded[*index].text() == filter)
+            .filter(|index| recorded[*index].text() == text)
             .collect();
         for index in &indices {
             recorded[*index].unsubscribe_sent.get_or_insert(requested);
@@ -108,6 +122,7 @@ impl Client {
                 for (index, code) in indices.into_iter().zip(codes) {
                     let subscription = &mut subscriptions[index];
                     if code.is_error() {
+                        subscription.refused = Some((now, *code));
                         subscription.unsubscribe_sent.get_or_insert(now);
                         continue;
                     }
@@ -128,4 +143,12 @@ impl Client {
             }
         }
     }
+}
+
+/// The group of a shared subscription, and the filter itself.
+fn split_group(text: &str) -> (Option<&str>, &str) {
+    let shared = text
+        .strip_prefix("$share/")
+        .and_then(|it| it.split_once('/'));
+    shared.map_or((None, text), |(group, filter)| (Some(group), filter))
 }

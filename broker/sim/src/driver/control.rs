@@ -5,6 +5,7 @@ use wire_message::Instant;
 
 use super::Driver;
 use crate::context::SimContext;
+use crate::tenancy::is_for_workload;
 use crate::violation::Checked;
 
 /// A delayed reply to the engine.
@@ -17,6 +18,9 @@ pub(super) struct Reply {
 impl Driver {
     /// Handles a request or report from the engine.
     pub(super) fn handle_control(&mut self, output: ControlOutput, context: &mut SimContext) {
+        if context.plan.tenancy.is_some() && is_for_workload(&output) {
+            return self.reports.push(output);
+        }
         let due = context.now + context.rng.delay(context.plan.control_delay);
         let input = match output {
             ControlOutput::Authenticate { connection, .. } => ControlInput::Authenticated {

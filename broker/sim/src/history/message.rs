@@ -3,6 +3,7 @@
 use core::fmt;
 
 use wire_message::{Instant, Qos};
+use wire_mqtt::ReasonCode;
 
 use super::{ClientNumber, Seq, SessionId};
 use crate::links::LinkId;
@@ -69,6 +70,9 @@ pub(crate) struct Published {
     pub(crate) payload_bytes: usize,
     /// Whether it has user properties to forward.
     pub(crate) has_properties: bool,
+    /// As its publisher has written it, without a mount point.
+    pub(crate) response_topic: Option<String>,
+    pub(crate) correlation_data: Option<Vec<u8>>,
     /// Message expiry interval.
     pub(crate) expiry_s: Option<u32>,
     /// Seconds after which it is published.
@@ -81,6 +85,8 @@ pub(crate) struct Published {
     pub(crate) accepted: Option<Instant>,
     /// When its acknowledgement without an error arrived: PUBACK, or PUBREC.
     pub(crate) acknowledged: Option<Seq>,
+    /// When an acknowledgement with an error arrived.
+    pub(crate) refused: Option<(Seq, ReasonCode)>,
     /// Whether it may be lost unless acknowledged, because of a restart or a lagging disk.
     pub(crate) may_be_lost: bool,
 }
@@ -97,12 +103,15 @@ impl Published {
             retain: false,
             payload_bytes,
             has_properties: false,
+            response_topic: None,
+            correlation_data: None,
             expiry_s: None,
             delay_s: None,
             since: Instant::ZERO,
             transmissions: Vec::new(),
             accepted: None,
             acknowledged: None,
+            refused: None,
             may_be_lost: false,
         }
     }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use wire_message::Qos;
 
 use super::Excuses;
-use crate::history::{ClientNumber, Delivery, History, PublishId};
+use crate::history::{ClientNumber, Delivery, History, PublishId, Session};
 use crate::links::LinkId;
 use crate::violation::{Checked, ensure};
 
@@ -22,7 +22,7 @@ type Receiver = (ClientNumber, Option<usize>, Option<u32>);
 /// Checks the property for each client.
 pub(super) fn check(history: &History, excuses: Excuses) -> Checked {
     let mut per_receiver = BTreeMap::<(Receiver, PublishId), usize>::new();
-    let mut per_connection = BTreeMap::<(LinkId, PublishId), usize>::new();
+    let mut per_connection = BTreeMap::<(LinkId, PublishId, Option<Qos>), usize>::new();
     let has_restarted = excuses.is_cluster || !history.restarts.is_empty();
     // A restart loses track of which member had an unacknowledged message.
     let mut repeats = BTreeMap::<(ClientNumber, PublishId), usize>::new();
@@ -37,7 +37,12 @@ pub(super) fn check(history: &History, excuses: Excuses) -> Checked {
         {
             let Some(id) = delivery.message else { continue };
             // A node that stores a message again, for a new leader, cannot know what the former one has delivered.
-            if excuses.is_cluster && session.is_stored && delivery.qos != Qos::ExactlyOnce {
+            // It also picks the member of a group again.
+            let may_be_shared = is_shared && matches(session, delivery, true);
+            if excuses.is_cluster
+                && (session.is_stored || may_be_shared)
+                && delivery.qos != Qos::ExactlyOnce
+            {
                 continue;
             }
             let sent = history.message(id).first_sent();
@@ -53,7 +58,10 @@ pub(super) fn check(history: &History, excuses: Excuses) -> Checked {
             }
             // A resuming member may also get its own redispatched messages.
             if !(is_shared && (delivery.dup || restart_count > 0)) {
-                *per_connection.entry((delivery.link, id)).or_default() += 1;
+                // A plain and a shared subscription each cause a delivery. Where they overlap, their QoS differs.
+                let qos =
+                    (may_be_shared && matches(session, delivery, false)).then_some(delivery.qos);
+                *per_connection.entry((delivery.link, id, qos)).or_default() += 1;
             }
         }
     }
@@ -65,13 +73,19 @@ pub(super) fn check(history: &History, excuses: Excuses) -> Checked {
             format!("{client:?} got {id} with {qos:?} {count} times, which was sent {copies} times")
         })?;
     }
-    for ((link, id), count) in per_connection {
+    for ((link, id, _), count) in per_connection {
         let copies = history.copies(id);
         ensure(count <= copies, "duplicates", || {
             format!("{link:?} carried {id:?} {count} times, which was sent {copies} times")
         })?;
     }
     Ok(())
+}
+
+/// Whether one of a session's shared, or of its plain subscriptions matches.
+fn matches(session: &Session, delivery: &Delivery, is_shared: bool) -> bool {
+    let mut all = session.subscriptions.iter();
+    all.any(|it| it.group.is_some() == is_shared && it.matches(&delivery.topic))
 }
 
 /// Whether a delivery may be a duplicate that is visible to the application.

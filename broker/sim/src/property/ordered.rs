@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use wire_message::Qos;
 
 use super::Excuses;
-use crate::history::{ClientNumber, Delivery, History, PublishId, Published, Session};
+use super::access::may_withhold;
+use crate::history::{ClientNumber, Delivery, History, PublishId, Published, Right, Session};
 use crate::links::LinkId;
 use crate::violation::{Checked, ensure};
 
@@ -64,6 +65,7 @@ fn check_pairs(history: &History, excuses: Excuses, across_jumps: bool) -> Check
             }
             // The first transmission of a resent message may have matched no subscription.
             let is_repeated = message.copies() > 1
+                || may_follow_denial(history, session, id)
                 || excuses.was_disk_full && may_follow_refusal(history, message);
             // A crash can undo a drop from this queue.
             let is_restored = excuses.has_small_queues
@@ -96,7 +98,10 @@ fn check_across_topics(history: &History, session: &Session) -> Checked {
             else {
                 continue;
             };
-            if message.acknowledged.is_none() || message.delay_s.is_some() {
+            if message.acknowledged.is_none()
+                || message.delay_s.is_some()
+                || may_follow_denial(history, session, *id)
+            {
                 continue;
             }
             let previous_qos2 = latest.get(&(message.publisher, Qos::ExactlyOnce)).copied();
@@ -117,4 +122,16 @@ fn may_follow_refusal(history: &History, message: &Published) -> bool {
         .session
         .and_then(|session| history.last_refusable.get(&session.0));
     message.transmissions.len() > 1 && refusable.copied() >= message.first_sent()
+}
+
+/// Whether the ACL may have refused or withheld a first copy of a message, which was then sent or stored again.
+fn may_follow_denial(history: &History, session: &Session, id: PublishId) -> bool {
+    let (message, arrived) = (history.message(id), session.arrived[&id]);
+    let may_be_refused = || {
+        let right = Right::Publish(message.publisher, message.topic.clone());
+        !(history.acl).certainly_allows(&right, message.transmissions[0].sent, arrived)
+    };
+    history.acl.version() > 1
+        && (message.transmissions.len() > 1 && may_be_refused()
+            || may_withhold(history, session, message, arrived))
 }

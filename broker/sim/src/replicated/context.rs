@@ -16,6 +16,7 @@ use crate::known_fault::Findings;
 use crate::plan::commit_settings;
 use crate::property::Excuses;
 use crate::system_clock::ClockSteps;
+use crate::tenancy::Scenario;
 use crate::trace::Trace;
 
 pub(super) const PARTITIONS: u16 = 8;
@@ -195,6 +196,8 @@ pub(super) struct Context {
     /// Whether a rule buffers all messages, which rules out the fast path.
     pub(super) has_rule: bool,
     pub(super) has_streams: bool,
+    /// In a run with tenants, which has a workload of its own.
+    pub(super) tenancy: Option<Scenario>,
     pub(super) loses_zones: bool,
     pub(super) damages_last_copies: bool,
     pub(super) has_slow_link: bool,
@@ -256,6 +259,7 @@ impl Context {
             log_bytes_max: partition_bytes * u64::from(PARTITIONS),
             has_backlog: variant == 0,
             has_rule: seed % 5 < 2,
+            tenancy: None,
             loses_zones: false,
             damages_last_copies: false,
             has_slow_link: false,

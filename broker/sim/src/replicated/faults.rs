@@ -112,6 +112,13 @@ impl Schedule {
         }
     }
 
+    /// In a run with tenants, a command that reaches its device stands for every trigger.
+    pub(super) fn observe_command(&mut self, leader: NodeId, context: &mut Context) {
+        if let Some(trigger) = self.trigger {
+            self.observe_start(trigger, leader, context);
+        }
+    }
+
     /// Sometimes lets the next fault hit a snapshot's follower or leader, before the first chunk is
     /// acknowledged. Snapshots are too rare to wait for.
     pub(super) fn observe_snapshot(

@@ -16,6 +16,7 @@ use store_model::{Event, Operation, Sequence};
 use wire_message::{Instant, ShardId};
 
 use super::defect::ReplicatedDefect;
+use crate::tenancy::is_for_workload;
 
 /// Slots of a ring.
 const RING_SLOTS: usize = 4096;
@@ -34,6 +35,7 @@ pub(crate) struct Tap {
     pub(crate) buffer_events: Vec<BufferEvent>,
     /// Whether each imported chunk was committed.
     pub(crate) replies: Vec<(ControlRequestId, bool)>,
+    pub(crate) for_workload: Vec<(ShardId, ControlOutput)>,
     /// Whether the store has had a request since it was last idle.
     has_request: bool,
     /// Submitted operations that are not synced yet.
@@ -46,6 +48,10 @@ impl Hook for Tap {
             output = defect.corrupt_output(output)?;
         }
         if let Output::Control(report) = output {
+            if is_for_workload(&report) {
+                self.for_workload.push((shard, *report));
+                return None;
+            }
             if let ControlOutput::Reply { id, reply } = &*report {
                 self.replies
                     .push((*id, matches!(reply, AdminReply::Done(true))));

@@ -24,6 +24,7 @@ use super::defect::ReplicatedDefect;
 use super::importer::{Importer, SetAside};
 use super::network::{Arrival, Network, Process, Socket};
 use crate::plan::IDLE_PER_MILLE;
+use crate::property::check_invariants;
 use crate::replicated::inbound::InboundLink;
 use crate::replicated::machine::{Machine, Start};
 use crate::system_clock::ShardClock;
@@ -261,7 +262,7 @@ impl Node {
         }
     }
 
-    fn system_clock(&self, context: &Context) -> WallClock {
+    pub(super) fn system_clock(&self, context: &Context) -> WallClock {
         let machine = self.process.machine_index();
         context.clock_steps.system_clock(machine, self.clock)
     }
@@ -389,7 +390,7 @@ impl Node {
         }
         self.machine.end_turn(id, now);
         let engine = &mut self.machine.engines[id.index()];
-        engine.check_invariants();
+        check_invariants(engine, context.tenancy, &mut context.findings);
         if engine.waits_for_idle() && context.rng.chance(IDLE_PER_MILLE) {
             engine.handle_idle();
         }
@@ -444,6 +445,9 @@ fn settings(context: &mut Context) -> Settings {
     }
     if context.rng.chance(200) {
         settings.store_wait_max = Duration::from_secs(2);
+    }
+    if let Some(scenario) = context.tenancy {
+        scenario.configure(&context.history.acl, &mut settings);
     }
     settings
 }

@@ -31,8 +31,8 @@ use crate::property::{self, Excuses};
 use crate::violation::{Checked, Violation, ensure};
 
 const HEARTBEAT_MS: u64 = 100;
-const WARM_UP_MS: u64 = 700;
-const FAULTS_MS: u64 = 10_000;
+pub(super) const WARM_UP_MS: u64 = 700;
+pub(super) const FAULTS_MS: u64 = 10_000;
 const LATE_WILLS_MS: u64 = 3_000;
 
 /// The time for which progress is checked under a permanent fault. Its first third has the full workload and random moves.

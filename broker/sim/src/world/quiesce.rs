@@ -24,8 +24,8 @@ const STORE_STEPS_PER_ROUND: usize = 64;
 const ROUND: Duration = Duration::from_millis(5);
 
 impl World {
-    /// Ends the faults and runs until all clients are connected and all messages delivered.
-    pub(super) fn quiesce(&mut self) -> Checked {
+    /// Ends the faults of the shards, the store and the faulty clients.
+    pub(super) fn end_faults(&mut self) -> Checked {
         self.context.plan.stall = 0;
         // Rate-limited deliveries would look like quiescence.
         let listener = &mut self.context.plan.settings.listeners[0];
@@ -44,6 +44,12 @@ impl World {
             client.disconnect(&mut self.context);
         }
         self.context.log(format_args!("calm"));
+        Ok(())
+    }
+
+    /// Ends the faults and runs until all clients are connected and all messages delivered.
+    pub(super) fn quiesce(&mut self) -> Checked {
+        self.end_faults()?;
         self.settle(Behavior::Quiescing, Script::is_settled)?;
         // Let will delays and short sessions expire.
         self.advance_time(Duration::from_secs(10), Behavior::Quiescing)?;

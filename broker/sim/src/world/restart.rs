@@ -104,6 +104,9 @@ impl World {
             let storage = Storage::open(disk, store.clone(), shards, clock, seed)?;
             context.storage = Some(storage);
         }
+        if let Some(scenario) = context.plan.tenancy {
+            scenario.configure(&context.history.acl, &mut context.plan.settings);
+        }
         let process = context.process;
         context.log(format_args!("{process:?} begins with {shards} shards"));
         self.drivers = drivers(context);
