@@ -188,6 +188,9 @@ impl Driver {
         if let Some(clock) = self.clock.check(system, &mut self.engine, time) {
             context.log(format_args!("shard {} has {clock:?}", self.shard));
             context.stats.clock_jumps += 1;
+            if let Some(storage) = &mut context.storage {
+                storage.set_clock(clock);
+            }
         }
     }
 

@@ -109,6 +109,11 @@ impl Storage {
         self.store.change_plan(faults);
     }
 
+    /// A shard has found that the wall clock has jumped.
+    pub(crate) const fn set_clock(&mut self, clock: WallClock) {
+        self.store.set_clock(clock);
+    }
+
     /// From now on writing fails.
     pub(crate) fn fail(&mut self) {
         let faults = FaultPlan {

@@ -192,6 +192,12 @@ impl MemoryStore {
         self.plan = plan;
     }
 
+    /// Replaces the wall clock after it has jumped, for all later writes and reads.
+    pub const fn set_clock(&mut self, clock: WallClock) {
+        self.clock = clock;
+        self.writer.set_clock(clock);
+    }
+
     /// Writes and syncs all submitted batches without injecting faults, unless the store has failed. Garbage
     /// collection resumes at the next startup.
     #[must_use]

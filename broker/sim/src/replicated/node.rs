@@ -411,6 +411,7 @@ impl Node {
             context.log(format_args!("n{name} shard {id} has {clock:?}"));
             context.stats.clock_jumps += 1;
             context.history.clock_jumps.push(context.now);
+            self.machine.store_mut().set_clock(clock);
         }
     }
 
