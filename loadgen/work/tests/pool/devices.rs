@@ -134,7 +134,7 @@ group = [
     let held = world.broker.unacknowledged();
     assert!((50..=55).contains(&held), "{held} are unacknowledged");
     world.run_stage(measure + 1);
-    assert_eq!(world.broker.unacknowledged(), 0);
+    assert_eq!(world.broker.unacknowledged(), 1, "only the dropped message");
     assert_eq!(world.checks().lost, 1);
     assert!(world.tally.intended.max() < 1_000_000);
 }
