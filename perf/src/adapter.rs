@@ -96,6 +96,9 @@ pub(crate) struct StartSettings {
     pub(crate) ready_log: Option<String>,
     /// The broker's maximum connect rate, which caps scenarios that hold idle connections.
     pub(crate) connects_per_s: Option<u32>,
+    /// The user name and password of the readiness probe, if a command has turned authentication on.
+    #[serde(skip)]
+    pub(crate) login: Option<(String, String)>,
 }
 
 /// A signal that asks a program to end.

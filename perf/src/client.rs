@@ -1,5 +1,6 @@
 //! A blocking MQTT client for lockstep traffic.
 
+use std::fmt;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -7,12 +8,15 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use wire_message::{Qos, TopicRef};
 use wire_mqtt::{
-    Connect, FilterRequest, FilterRequests, Packet, PacketId, Publish, Subscribe,
-    SubscribeProperties, Version,
+    Connect, FilterRequest, FilterRequests, Frame, Packet, PacketId, Publish, Subscribe,
+    SubscribeProperties, Version, frame,
 };
 
 /// Read timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The largest packet that is received; a larger one is an error.
+const PACKET_BYTES_MAX: u32 = 1024 * 1024;
 
 /// The acknowledgement of a QoS 1 [`publish`].
 pub(crate) const PUBACK: [u8; 4] = [0x40, 2, 0, 1];
@@ -21,6 +25,16 @@ pub(crate) const DISCONNECT: [u8; 2] = [0xe0, 0];
 /// A connected MQTT 3.1.1 client.
 #[derive(Debug)]
 pub(crate) struct Client(TcpStream);
+
+/// The return code of a CONNACK that refuses the client.
+#[derive(Debug)]
+pub(crate) struct Refused(u8);
+
+impl fmt::Display for Refused {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "refused with return code {}", self.0)
+    }
+}
 
 impl Client {
     /// Creates a persistent session subscribed to `filter` at QoS 1, and disconnects.
@@ -49,7 +63,8 @@ impl Client {
         Self::handshake(address, &connect)
     }
 
-    fn handshake(address: SocketAddr, connect: &Connect<'_>) -> Result<Self> {
+    /// Connects with this packet. If the broker refuses it, the error is [`Refused`].
+    pub(crate) fn handshake(address: SocketAddr, connect: &Connect<'_>) -> Result<Self> {
         let stream = TcpStream::connect(address).context("connect")?;
         stream.set_nodelay(true).context("connect")?;
         let time = Some(RESPONSE_TIMEOUT);
@@ -58,10 +73,8 @@ impl Client {
         let connect = encoded(&Packet::Connect(*connect))?;
         client.send(&connect)?;
         let connack = client.receive(4).context("connect")?;
-        ensure!(
-            matches!(connack[..], [0x20, 2, _, 0]),
-            "refused: {connack:02x?}"
-        );
+        ensure!(connack[..2] == [0x20, 2], "no CONNACK: {connack:02x?}");
+        ensure!(connack[3] == 0, Refused(connack[3]));
         Ok(client)
     }
 
@@ -82,6 +95,15 @@ impl Client {
         let mut read = vec![0; count];
         self.0.read_exact(&mut read).context("receive")?;
         Ok(read)
+    }
+
+    /// The next packet from the broker.
+    pub(crate) fn receive_packet(&mut self) -> Result<Vec<u8>> {
+        let mut packet = Vec::new();
+        while let Frame::More { wanted } = frame(&packet, PACKET_BYTES_MAX)? {
+            packet.extend(self.receive(wanted as usize - packet.len())?);
+        }
+        Ok(packet)
     }
 
     /// Sends `request`, and expects exactly `response`.

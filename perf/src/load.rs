@@ -11,6 +11,7 @@ use loadgen_report::{Checks, Report, Stage, Verdict};
 use scripts_testkit::Port;
 use shard_uring::available_cores;
 
+use crate::adapter::Transport;
 use crate::bench::{Bench, temp_dir};
 use crate::build::GENERATOR;
 use crate::memory::HoldMonitor;
@@ -70,6 +71,22 @@ impl Load {
     pub(crate) fn at(mut self, address: SocketAddr) -> Self {
         self.addresses.push(address);
         self
+    }
+
+    /// Connects to this transport's listener of every broker, once their startup work is done.
+    pub(crate) fn over(
+        mut self,
+        transport: Option<Transport>,
+        brokers: &[Running],
+    ) -> Result<Self> {
+        for broker in brokers {
+            broker.settle();
+            let listener = transport.map(|it| broker.listener(Some(it))).transpose()?;
+            self = self.at(listener.unwrap_or(broker.mqtt5));
+        }
+        let flags = transport.into_iter().flat_map(Transport::arguments);
+        self.arguments.extend(flags.copied().map(str::to_owned));
+        Ok(self)
     }
 
     /// Pins the generator to the first of several CPUs, since wake-up cost depends on thread placement.

@@ -1,6 +1,6 @@
 //! The `perf` binary: broker comparisons, benchmarks and the regression gate.
 //!
-//! `perf fleet` measures brokers under thousands of devices that send one message at a time.
+//! `perf fleet` measures brokers under the production workload, or under simpler fleets of devices.
 //! `perf compare` runs the load generator against brokers in rounds and writes reports.
 //! `perf costs` times every feature. `perf relay` is a bare byte relay that shows the machine's limit.
 //! `perf shards` measures the cost of more shards, `perf replication` that of replicated sessions,

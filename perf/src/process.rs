@@ -101,9 +101,9 @@ impl Running {
                 );
             }
             if mqtt5 != address {
-                ready::handshake(mqtt5, Version::V5, attempt)?;
+                ready::handshake(mqtt5, Version::V5, settings, attempt)?;
             }
-            ready::handshake(address, Version::V311, attempt)
+            ready::handshake(address, Version::V311, settings, attempt)
         })?;
         Ok(running)
     }

@@ -7,7 +7,7 @@ use clap::{Args, value_parser};
 
 use crate::bench::Bench;
 use crate::build::{BROKER, GENERATOR};
-use crate::fleet::case::{Bridge, Case, Listener, Server};
+use crate::fleet::case::{Bridge, Case, Listener, Server, Traffic};
 use crate::fleet::comparison::Comparison;
 use crate::fleet::sample::SystemCalls;
 use crate::fleet::workload::{Sessions, Variant, Workload};
@@ -48,7 +48,7 @@ pub(crate) fn run(options: &ShardsOptions) -> Result<()> {
     let others = options.also_program.iter().map(|it| Some(it.as_path()));
     let mut builds = Vec::new();
     for program in [None].into_iter().chain(others) {
-        let skein = |shards: &u32| Server::skein(program, *shards, "");
+        let skein = |shards: &u32| Server::skein(program, 1, Some(*shards), "");
         builds.push(
             options
                 .shards
@@ -59,18 +59,16 @@ pub(crate) fn run(options: &ShardsOptions) -> Result<()> {
     }
     let mut comparison = Comparison::new(&bench, options.rounds, SystemCalls::Skip);
     let outcome = LOADS.into_iter().try_for_each(|(sessions, variant)| {
+        let workload = Workload {
+            devices: 5_000,
+            consumers: 4,
+            sessions,
+            variant,
+            rate: options.rate,
+            seconds: options.seconds,
+        };
         let case = Case {
-            workload: Workload {
-                devices: 5_000,
-                consumers: 4,
-                sessions,
-                variant,
-                rate: options.rate,
-                seconds: options.seconds,
-            },
-            listener: Listener::Tcp,
-            bridge: Bridge::None,
-            nodes: 1,
+            traffic: Traffic::Simple(workload, Listener::Tcp, Bridge::None),
             is_pinned: false,
         };
         builds.iter().try_for_each(|it| comparison.add(&case, it))

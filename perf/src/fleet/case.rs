@@ -1,22 +1,22 @@
-//! One variant of the fleet, and the servers that it runs on.
+//! One load of the fleet, and the servers that it runs on.
 
 use std::fmt::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
 use loadgen_report::units::Unit;
 use shard_uring::{available_cores, set_affinity};
 
 use super::flashmq;
+use super::production::Production;
 use super::sample::{Sample, SystemCalls};
 use super::workload::{Variant, Workload};
 use crate::adapter::{self, Adapter, Feature, Found, Transport};
 use crate::bench::{Bench, concurrently, on_last_cpu, skein};
 use crate::cluster::nodes::Nodes;
 use crate::http_server::HttpServer;
-use crate::load::Load;
 use crate::process::Running;
 
 const TLS_CONFIG: &str = r#"
@@ -62,22 +62,26 @@ pub(crate) enum Bridge {
     HttpBatched,
 }
 
-/// A workload, and the deployment that serves it.
+/// A load, and where its generator runs.
 pub(crate) struct Case {
-    pub(crate) workload: Workload,
-    pub(crate) listener: Listener,
-    pub(crate) bridge: Bridge,
-    pub(crate) nodes: u8,
+    pub(crate) traffic: Traffic,
     /// Whether the server runs on the last CPU only, and the generator on the first.
     pub(crate) is_pinned: bool,
 }
 
-/// A build and configuration of Skein.
+#[derive(Clone, Copy)]
+pub(crate) enum Traffic {
+    Production(Production),
+    Simple(Workload, Listener, Bridge),
+}
+
+/// A build, configuration and deployment of Skein.
 pub(crate) struct Skein {
     title: String,
     /// Replaces the program under test.
     program: Option<PathBuf>,
     config: String,
+    nodes: u8,
 }
 
 /// A system under test.
@@ -89,19 +93,32 @@ pub(crate) enum Server {
 
 impl Server {
     /// Skein with further settings. `program` replaces the one under test.
-    pub(crate) fn skein(program: Option<&Path>, shards: u32, config: &str) -> Result<Self> {
-        let plural = if shards == 1 { "" } else { "s" };
+    pub(crate) fn skein(
+        program: Option<&Path>,
+        nodes: u8,
+        shards: Option<u32>,
+        config: &str,
+    ) -> Result<Self> {
         let mut title = program.map_or("Skein".to_owned(), |it| it.display().to_string());
         let program = program.map(Path::canonicalize).transpose();
         let program = program.with_context(|| format!("find {title}"))?;
-        write!(title, ", {shards} shard{plural}")?;
+        let mut settings = String::new();
+        if nodes > 1 {
+            write!(title, ", {nodes} nodes")?;
+        }
+        if let Some(shards) = shards {
+            let plural = if shards == 1 { "" } else { "s" };
+            write!(title, ", {shards} shard{plural}")?;
+            writeln!(settings, "node.shards = {shards}")?;
+        }
         if !config.is_empty() {
             write!(title, ", {config}")?;
         }
         Ok(Self::Skein(Skein {
             title,
             program,
-            config: format!("node.shards = {shards}\n{config}\n"),
+            config: format!("{settings}{config}\n"),
+            nodes,
         }))
     }
 
@@ -131,19 +148,17 @@ impl Server {
     }
 
     pub(super) fn supports(&self, case: &Case) -> bool {
-        match self {
-            // Without acknowledgements, nothing says how many messages a bridge must send.
-            Self::Skein(_) => case.bridge == Bridge::None || case.workload.variant.qos() > 0,
-            Self::Other(..) | Self::Relay if case.nodes > 1 || case.bridge != Bridge::None => false,
-            Self::Other(adapter, found) => {
-                let mut needs = NEEDS.to_vec();
-                needs.extend((case.workload.variant == Variant::Qos2).then_some(Feature::Qos2));
-                adapter.unsupported_reason(&found.version, &needs).is_none()
-                    && adapter.missing_listener(case.transport()).is_none()
+        match (self, case.traffic) {
+            (Self::Skein(_), _) => true,
+            (_, Traffic::Production(_)) => self.is_flashmq(),
+            (_, Traffic::Simple(.., Bridge::Http | Bridge::HttpBatched)) => false,
+            (Self::Other(adapter, found), Traffic::Simple(_, listener, _)) => {
+                adapter.unsupported_reason(&found.version, &NEEDS).is_none()
+                    && adapter.missing_listener(listener.transport()).is_none()
             }
-            Self::Relay => {
-                case.listener == Listener::Tcp
-                    && matches!(case.workload.variant, Variant::Base | Variant::Group)
+            (Self::Relay, Traffic::Simple(workload, listener, _)) => {
+                listener == Listener::Tcp
+                    && matches!(workload.variant, Variant::Base | Variant::Group)
             }
         }
     }
@@ -159,119 +174,159 @@ impl Server {
     }
 
     fn run(&self, bench: &Bench, case: &Case, calls: SystemCalls) -> Result<Sample> {
-        match self {
-            Self::Skein(variant) => case.run_on_skein(bench, variant, calls),
-            Self::Other(adapter, found) => {
-                let broker = Running::broker(adapter, &found.program, &bench.interrupt)?;
-                if self.is_flashmq() && !case.is_pinned {
-                    flashmq::pin(&broker, &bench.interrupt)?;
+        let open_loop = |workload: Workload, listener: Listener, nodes: &mut [Running]| {
+            let load = workload.open_loop().over(listener.transport(), nodes)?;
+            Sample::take(bench, load, nodes, calls)
+        };
+        match (self, case.traffic) {
+            (Self::Skein(skein), Traffic::Production(production)) => {
+                let mut adapter = skein.adapter("")?;
+                let run = production.on_skein(&mut adapter)?;
+                skein.serve(bench, case, adapter, |nodes| {
+                    run.measure(bench, nodes, calls)
+                })
+            }
+            (Self::Skein(skein), Traffic::Simple(workload, listener, bridge)) => {
+                let sink = (bridge != Bridge::None)
+                    .then(HttpServer::start)
+                    .transpose()?;
+                let config = sink.as_ref().map_or_default(|it| bridge.config(it));
+                skein.serve(bench, case, skein.adapter(&config)?, |nodes| {
+                    let sample = open_loop(workload, listener, nodes)?;
+                    sink.map_or(Ok(()), |it| check_bridge(bench, &it, &sample))?;
+                    Ok(sample)
+                })
+            }
+            (Self::Other(adapter, found), traffic) => {
+                let mut adapter = adapter.clone();
+                let start = |adapter: &Adapter| {
+                    let broker = Running::broker(adapter, &found.program, &bench.interrupt)?;
+                    if self.is_flashmq() && !case.is_pinned {
+                        flashmq::pin(&broker, &bench.interrupt)?;
+                    }
+                    anyhow::Ok(broker)
+                };
+                match traffic {
+                    Traffic::Production(production) => {
+                        let run = production.on_flashmq(&mut adapter)?;
+                        case.run_and_kill(start(&adapter)?, |it| run.measure(bench, it, calls))
+                    }
+                    Traffic::Simple(workload, listener, _) => {
+                        case.run_and_kill(start(&adapter)?, |it| open_loop(workload, listener, it))
+                    }
                 }
-                run_and_kill(broker, |nodes| case.run(bench, nodes, calls))
             }
-            Self::Relay => {
+            (Self::Relay, Traffic::Simple(workload, ..)) => {
                 let relay = Running::relay(&["--shared"], &bench.interrupt)?;
-                case.sample(bench, case.workload.for_relay(), &mut [relay], calls)
+                case.run_and_kill(relay, |it| {
+                    Sample::take(bench, workload.for_relay(), it, calls)
+                })
             }
+            (Self::Relay, Traffic::Production(_)) => bail!("the relay knows no MQTT"),
         }
     }
 }
 
-impl Case {
-    fn transport(&self) -> Option<Transport> {
-        (self.listener == Listener::Tls).then_some(Transport::Ssl)
-    }
-
-    fn run_on_skein(&self, bench: &Bench, variant: &Skein, calls: SystemCalls) -> Result<Sample> {
-        let sink = (self.bridge != Bridge::None)
-            .then(HttpServer::start)
-            .transpose()?;
-        let mut config = TLS_CONFIG.to_owned();
-        if let Some(HttpServer { address, .. }) = &sink {
-            write!(
-                config,
-                "connectors.http.sink.url = \"http://{address}\"{BRIDGE_CONFIG}"
-            )?;
-        }
-        if self.bridge == Bridge::HttpBatched {
-            config.push_str(BATCH_CONFIG);
-        }
-        let mut adapter = skein(&(config + &variant.config))?;
-        if let Some(program) = &variant.program {
+impl Skein {
+    /// How each node starts, with a TLS listener and the load's own settings.
+    fn adapter(&self, config: &str) -> Result<Adapter> {
+        let mut adapter = skein(&[TLS_CONFIG, config, &self.config].concat())?;
+        if let Some(program) = &self.program {
             adapter.start.command[0] = program.display().to_string();
         }
         adapter.start.transports = [(Transport::Ssl, "{port4}".to_owned())].into();
-        let run = |nodes: &mut [Running]| {
-            let sample = self.run(bench, nodes, calls)?;
-            if let Some(sink) = &sink {
-                check_bridge(bench, sink, &sample)?;
-            }
-            Ok(sample)
-        };
-        if self.nodes == 1 {
-            return run_and_kill(bench.start(&adapter)?, run);
-        }
-        run(&mut Nodes::form_from(bench, adapter, self.nodes.into())?.running)
+        Ok(adapter)
     }
 
-    fn run(&self, bench: &Bench, nodes: &mut [Running], calls: SystemCalls) -> Result<Sample> {
-        let mut load = self.workload.open_loop();
-        for node in &*nodes {
-            node.settle();
-            load = load.at(match self.listener {
-                Listener::Tcp => node.mqtt5,
-                Listener::Tls => node.listener(self.transport())?,
-            });
-        }
-        let flags = self.transport().into_iter().flat_map(Transport::arguments);
-        load.arguments.extend(flags.copied().map(str::to_owned));
-        self.sample(bench, load, nodes, calls)
-    }
-
-    fn sample(
+    /// Starts the nodes, and measures them with `run`.
+    fn serve(
         &self,
         bench: &Bench,
-        load: Load,
+        case: &Case,
+        adapter: Adapter,
+        run: impl FnOnce(&mut [Running]) -> Result<Sample> + Send,
+    ) -> Result<Sample> {
+        if self.nodes == 1 {
+            return case.run_and_kill(bench.start(&adapter)?, run);
+        }
+        case.run(
+            &mut Nodes::form_from(bench, adapter, self.nodes.into())?.running,
+            run,
+        )
+    }
+}
+
+impl Listener {
+    fn transport(self) -> Option<Transport> {
+        (self == Self::Tls).then_some(Transport::Ssl)
+    }
+}
+
+impl Bridge {
+    fn config(self, sink: &HttpServer) -> String {
+        let batch = if self == Self::HttpBatched {
+            BATCH_CONFIG
+        } else {
+            ""
+        };
+        format!(
+            "connectors.http.sink.url = \"http://{}\"{BRIDGE_CONFIG}{batch}",
+            sink.address
+        )
+    }
+}
+
+impl Case {
+    fn run(
+        &self,
         nodes: &mut [Running],
-        calls: SystemCalls,
+        run: impl FnOnce(&mut [Running]) -> Result<Sample> + Send,
     ) -> Result<Sample> {
         let take = || {
             if self.is_pinned {
                 set_affinity(&available_cores()[..1]).context("set the CPU affinity")?;
             }
-            Sample::take(bench, load, nodes, calls)
+            run(nodes)
         };
         // The generator inherits the affinity of this new thread.
         Ok(concurrently(take, || Ok(()))?.0)
+    }
+
+    /// The broker's data is discarded, so a graceful shutdown would only take time.
+    fn run_and_kill(
+        &self,
+        mut broker: Running,
+        run: impl FnOnce(&mut [Running]) -> Result<Sample> + Send,
+    ) -> Result<Sample> {
+        let sample = self.run(std::slice::from_mut(&mut broker), run);
+        broker.kill();
+        sample
     }
 }
 
 impl fmt::Display for Case {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rate = Unit::PerSecond.format(self.workload.rate.into());
-        write!(out, "{:?}, {rate}", self.workload.sessions)?;
-        out.write_str(match self.workload.variant {
+        let rate = |rate: u32| Unit::PerSecond.format(rate.into());
+        let (workload, listener, bridge) = match self.traffic {
+            Traffic::Production(it) => return write!(out, "Production, {}", rate(it.rate)),
+            Traffic::Simple(workload, listener, bridge) => (workload, listener, bridge),
+        };
+        write!(out, "{:?}, {}", workload.sessions, rate(workload.rate))?;
+        out.write_str(match workload.variant {
             Variant::Base => "",
-            Variant::Qos0 => ", QoS 0",
-            Variant::Qos2 => ", QoS 2",
-            Variant::Overlap => ", overlapping filters",
-            Variant::Large => ", large payloads",
             Variant::NewTopics => ", new topics",
             Variant::Group => ", group",
             Variant::ManyTopics => ", many topics",
             Variant::Statuses => ", retained statuses",
         })?;
-        if self.listener == Listener::Tls {
+        if listener == Listener::Tls {
             out.write_str(", TLS")?;
         }
-        out.write_str(match self.bridge {
+        out.write_str(match bridge {
             Bridge::None => "",
             Bridge::Http => ", HTTP bridge",
             Bridge::HttpBatched => ", batched HTTP bridge",
-        })?;
-        if self.nodes > 1 {
-            write!(out, ", {} nodes", self.nodes)?;
-        }
-        Ok(())
+        })
     }
 }
 
@@ -292,14 +347,4 @@ fn check_bridge(bench: &Bench, sink: &HttpServer, sample: &Sample) -> Result<()>
         "the bridge fell behind: it sent {sent} of {due} messages in time"
     );
     Ok(())
-}
-
-/// The broker's data is discarded, so a graceful shutdown would only take time.
-fn run_and_kill(
-    mut broker: Running,
-    run: impl FnOnce(&mut [Running]) -> Result<Sample>,
-) -> Result<Sample> {
-    let sample = run(std::slice::from_mut(&mut broker));
-    broker.kill();
-    sample
 }

@@ -12,8 +12,8 @@ use crate::bench::{Bench, print_table};
 use crate::statistics::{median, median_of};
 
 const TIMES: &str = "Load|Broker|Deliveries|CPU per delivery|CPU to the first|CPU to FlashMQ|\
-                     CPU to the floor|p50|p50 to the first|p99";
-const COUNTS: &str = "Per delivery|Broker|Wake-ups|Of shards|Preemptions|Syncs|System calls|\
+                     CPU to the floor|p50|p50 to the first|p99|p99 to PUBACK";
+const COUNTS: &str = "Per delivery|Broker|Wake-ups|Of shards|Preemptions|Syncs|Disk bytes|System calls|\
                       By thread, µs|Busiest thread to median shard";
 
 /// The tables of the cases that are measured so far.
@@ -34,7 +34,7 @@ impl<'a> Comparison<'a> {
             rounds,
             calls,
             times: Table::new(TIMES).text_columns(&[0, 1]),
-            counts: Table::new(COUNTS).text_columns(&[0, 1, 7]),
+            counts: Table::new(COUNTS).text_columns(&[0, 1, 8]),
             failures: 0,
         }
     }
@@ -80,7 +80,7 @@ impl<'a> Comparison<'a> {
 }
 
 /// Ratios to the first server, to `flashmq` and to the floor are taken within each round.
-fn times(rounds: &[Sample], [first, flashmq, floor]: [&[Sample]; 3]) -> [String; 8] {
+fn times(rounds: &[Sample], [first, flashmq, floor]: [&[Sample]; 3]) -> [String; 9] {
     let of = |unit: Unit, figure: fn(&Sample) -> f64| {
         spread(rounds.iter().map(figure), |it| unit.format(it))
     };
@@ -100,10 +100,11 @@ fn times(rounds: &[Sample], [first, flashmq, floor]: [&[Sample]; 3]) -> [String;
         of(Unit::Nanoseconds, |it| it.p50_ns) + mark,
         ratio(first, |it| it.p50_ns),
         of(Unit::Nanoseconds, |it| it.p99_ns) + mark,
+        of(Unit::Nanoseconds, |it| it.acknowledged_p99_ns),
     ]
 }
 
-fn counts(rounds: &[Sample]) -> [String; 7] {
+fn counts(rounds: &[Sample]) -> [String; 8] {
     let of = |figure: fn(&Sample) -> f64| spread(rounds.iter().map(figure), decimal);
     let pools: BTreeSet<_> = rounds.iter().flat_map(|it| it.threads.pools()).collect();
     let by_pool = pools.into_iter().filter_map(|name| {
@@ -115,6 +116,9 @@ fn counts(rounds: &[Sample]) -> [String; 7] {
         of(|it| it.switches.shard_wake_ups),
         of(|it| it.switches.preemptions),
         of(|it| it.syncs),
+        spread(rounds.iter().map(|it| it.disk_bytes), |it| {
+            Unit::Count.format(it.round())
+        }),
         of(|it| it.system_calls),
         by_pool.collect::<Vec<_>>().join(", "),
         Unit::Ratio.format(median_of(rounds, |it| it.threads.imbalance())),

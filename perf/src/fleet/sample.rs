@@ -3,8 +3,11 @@
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use loadgen_report::Report;
 use loadgen_report::units::float;
 use nix::sys::signal::Signal;
+use procfs_core::FromRead;
+use procfs_core::process::Io;
 use scripts_testkit::Port;
 
 use super::system_calls;
@@ -22,12 +25,16 @@ pub(crate) struct Sample {
     pub(crate) switches: Switches,
     pub(crate) system_calls: f64,
     pub(crate) syncs: f64,
+    /// What the kernel has to write for them, in whole pages.
+    pub(crate) disk_bytes: f64,
     /// Client and cluster traffic, with all headers.
     pub(crate) network_bytes: f64,
     pub(crate) messages_per_s: f64,
     /// From the time that a message was due to its delivery.
     pub(crate) p50_ns: f64,
     pub(crate) p99_ns: f64,
+    /// From the time that a message was sent to its acknowledgement.
+    pub(crate) acknowledged_p99_ns: f64,
     /// Whether the generator was late, which inflates the latency.
     pub(crate) is_spoiled: bool,
     /// Messages of the whole run.
@@ -41,7 +48,15 @@ struct Reading {
     at: Instant,
     switches: Switches,
     threads: Threads,
+    disk_bytes: f64,
     network_bytes: f64,
+}
+
+/// An end of the sample.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Edge {
+    Start,
+    End,
 }
 
 /// Whether to count system calls, which takes another second after the measured stage.
@@ -55,9 +70,20 @@ impl Sample {
     /// Runs the load of a workload, and samples its measured stage. Fails if a message is refused or missing.
     pub(crate) fn take(
         bench: &Bench,
+        load: Load,
+        nodes: &mut [Running],
+        calls: SystemCalls,
+    ) -> Result<Self> {
+        Self::take_observed(bench, load, nodes, calls, |_, _| Ok(()))
+    }
+
+    /// Like [`Self::take`], and calls `observe` just outside each end of the sample, while the load runs.
+    pub(super) fn take_observed(
+        bench: &Bench,
         mut load: Load,
         nodes: &mut [Running],
         calls: SystemCalls,
+        mut observe: impl FnMut(Edge, &[Running]) -> Result<()>,
     ) -> Result<Self> {
         let port = Port::reserve();
         let pids: Vec<_> = nodes.iter().flat_map(Running::pids).collect();
@@ -76,6 +102,7 @@ impl Sample {
             nodes.iter_mut().try_for_each(Running::ensure_alive)?;
             // A scrape costs the broker CPU time, so both are outside the readings.
             if readings.is_empty() && has_completed("warm-up") {
+                observe(Edge::Start, nodes)?;
                 syncs -= total_syncs(nodes, &pids);
                 readings.push(Reading::take(&pids)?);
             } else if let [first] = &readings[..]
@@ -87,6 +114,7 @@ impl Sample {
                 if calls == SystemCalls::Count {
                     calls_per_s = system_calls::count(&pids, &bench.interrupt);
                 }
+                observe(Edge::End, nodes)?;
                 generator.signal(Signal::SIGUSR1);
             }
             Ok(())
@@ -97,11 +125,22 @@ impl Sample {
             .pop()
             .zip(readings.pop())
             .context("the measured stage was missed")?;
+        Self::between(&first, last, &report, syncs, calls_per_s)
+    }
+
+    fn between(
+        first: &Reading,
+        last: Reading,
+        report: &Report,
+        syncs: f64,
+        calls_per_s: Option<f64>,
+    ) -> Result<Self> {
         let stage = report.measured().next().context("no measured stage")?;
         let messages_per_s = float(stage.messages.delivered) / stage.seconds;
         let count = messages_per_s * last.at.duration_since(first.at).as_secs_f64();
         ensure!(count > 0.0, "nothing was delivered");
         let latency = stage.primary_latency().context("no latency")?;
+        let acknowledged = stage.latency.acknowledged.as_ref();
         let earlier = report.stages.iter().take_while(|it| !it.measured);
         let due = earlier.chain([stage]).map(|it| it.messages.acknowledged);
         Ok(Self {
@@ -109,10 +148,12 @@ impl Sample {
             switches: last.switches.since(first.switches, count),
             system_calls: calls_per_s.unwrap_or(f64::NAN) / messages_per_s,
             syncs: syncs / count,
+            disk_bytes: (last.disk_bytes - first.disk_bytes) / count,
             network_bytes: (last.network_bytes - first.network_bytes) / count,
             messages_per_s,
             p50_ns: float(latency.p50_ns),
             p99_ns: float(latency.p99_ns),
+            acknowledged_p99_ns: acknowledged.map_or(f64::NAN, |it| float(it.p99_ns)),
             is_spoiled: report.generator_limited,
             acknowledged: report
                 .stages
@@ -126,10 +167,16 @@ impl Sample {
 
 impl Reading {
     fn take(pids: &[u32]) -> Result<Self> {
+        let io = pids
+            .iter()
+            .map(|pid| Io::from_file(format!("/proc/{pid}/io")));
         Ok(Self {
             at: Instant::now(),
             threads: Threads::read(pids),
             switches: Switches::read(pids),
+            disk_bytes: io
+                .map(|it| it.map_or(f64::NAN, |it| float(it.write_bytes)))
+                .sum(),
             network_bytes: loopback_bytes()?,
         })
     }

@@ -1,4 +1,4 @@
-//! The fleet's traffic, as a scenario file of the load generator.
+//! Simpler loads than the production workload, which any broker can serve, as scenario files of the generator.
 
 use clap::ValueEnum;
 
@@ -6,7 +6,6 @@ use crate::load::Load;
 
 /// Payload sizes of telemetry with their weights.
 const SIZES: &str = "64:50,256:40,1024:9,4096:1";
-const SIZES_LARGE: &str = "9000..32768";
 
 /// One message in this many is a command, and one device in this many receives commands.
 const COMMAND_EVERY: u32 = 10;
@@ -17,13 +16,6 @@ pub(crate) const RECONNECT_EVERY: u32 = 100;
 /// Concurrent connects before the measurement; fewer than fit in Mosquitto's listen backlog.
 const CONNECT_WINDOW: u32 = 64;
 
-/// The filters of further subscribers, each of which receives all telemetry.
-const OVERLAPPING: [&str; 3] = [
-    "fleet/+/telemetry/#",
-    "fleet/+/telemetry/+",
-    "+/+/telemetry/#",
-];
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Sessions {
     Clean,
@@ -32,16 +24,8 @@ pub(crate) enum Sessions {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Variant {
-    /// QoS 1, up to 4 KiB, and each device keeps its topic
+    /// Telemetry of up to 4 KiB, commands, wills and reconnects; each device keeps its topic
     Base,
-    /// Telemetry and commands at QoS 0
-    Qos0,
-    /// Telemetry and commands at QoS 2
-    Qos2,
-    /// Three more subscribers receive all telemetry through overlapping wildcard filters
-    Overlap,
-    /// Telemetry of 9 to 33 kB
-    Large,
     /// No topic repeats, so every message misses the route cache, as in a very large fleet
     NewTopics,
     /// Only telemetry of 256 bytes to the shared subscription: no commands, wills or reconnects
@@ -58,22 +42,6 @@ impl Sessions {
         match self {
             Self::Clean => "",
             Self::Persistent => "clean_start = false\nsession_expiry_s = 3600",
-        }
-    }
-}
-
-impl Variant {
-    pub(super) fn qos(self) -> u8 {
-        match self {
-            Self::Qos0 => 0,
-            Self::Qos2 => 2,
-            Self::Base
-            | Self::Overlap
-            | Self::Large
-            | Self::NewTopics
-            | Self::Group
-            | Self::ManyTopics
-            | Self::Statuses => 1,
         }
     }
 }
@@ -99,12 +67,9 @@ impl Workload {
             Variant::Group => self.telemetry("$share/backend/fleet/#", "fleet/d${i}", false),
             Variant::ManyTopics => self.telemetry(own, &format!("{device}/${{s}}"), false),
             Variant::Statuses => self.telemetry(own, &device, true),
-            Variant::Base
-            | Variant::Qos0
-            | Variant::Qos2
-            | Variant::Overlap
-            | Variant::Large
-            | Variant::NewTopics => self.fleet(&poisson(self.rate - commands), &poisson(commands)),
+            Variant::Base | Variant::NewTopics => {
+                self.fleet(&poisson(self.rate - commands), &poisson(commands))
+            }
         }
     }
 
@@ -153,25 +118,19 @@ publish = {{ topic = "{topic}", qos = 1, size = 256, retain = {retain}, {pace} }
         } else {
             "${rand:8}"
         };
-        let sizes = if self.variant == Variant::Large {
-            SIZES_LARGE
-        } else {
-            SIZES
-        };
-        let qos = self.variant.qos();
-        let mut groups = vec![format!(
+        let groups = format!(
             r#"
 [[group]]
 name = "consumers"
 clients = {consumers}
-subscribe = [{{ filter = "$share/backend/fleet/+/telemetry/+", qos = {qos} }}]
+subscribe = [{{ filter = "$share/backend/fleet/+/telemetry/+", qos = 1 }}]
 {session}
 
 [[group]]
 name = "devices"
 clients = {devices}
-subscribe = [{{ filter = "fleet/d${{i}}/commands/#", qos = {qos} }}]
-publish = {{ topic = "fleet/d${{i}}/telemetry/{leaf}", qos = {qos}, size = "{sizes}", {telemetry_pace} }}
+subscribe = [{{ filter = "fleet/d${{i}}/commands/#", qos = 1 }}]
+publish = {{ topic = "fleet/d${{i}}/telemetry/{leaf}", qos = 1, size = "{SIZES}", {telemetry_pace} }}
 will = {{ topic = "fleet/d${{i}}/status", qos = 1, retain = true }}
 churn = {{ rate = {reconnects}, abrupt = true, offline = "200ms" }}
 {session}
@@ -179,19 +138,10 @@ churn = {{ rate = {reconnects}, abrupt = true, offline = "200ms" }}
 [[group]]
 name = "command senders"
 clients = {senders}
-publish = {{ topic = "fleet/d${{i}}/commands/{leaf}", qos = {qos}, size = "32..256", {command_pace} }}
+publish = {{ topic = "fleet/d${{i}}/commands/{leaf}", qos = 1, size = "32..256", {command_pace} }}
 "#
-        )];
-        let mut subscribers = vec!["consumers"];
-        if self.variant == Variant::Overlap {
-            subscribers.extend(OVERLAPPING);
-            groups.extend(OVERLAPPING.map(|filter| {
-                format!(
-                    "[[group]]\nname = \"{filter}\"\nclients = 1\n{session}\n\
-                     subscribe = [{{ filter = \"{filter}\", qos = {qos} }}]\n"
-                )
-            }));
-        }
+        );
+        let subscribers = ["consumers"];
         let churn = r#"{ verb = "churn", groups = ["devices"] }"#;
         let publishers = ["devices", "command senders"];
         let all = [&subscribers[..], &publishers].concat();
@@ -199,12 +149,7 @@ publish = {{ topic = "fleet/d${{i}}/commands/{leaf}", qos = {qos}, size = "32..2
         let ending = format!(
             r#"{{ name = "disconnect", until = "sent", at_most = "10s", do = [{{ verb = "disconnect", groups = {all:?} }}] }},"#
         );
-        self.load(
-            &groups.concat(),
-            &subscribers,
-            &publishers,
-            [churn, &ending],
-        )
+        self.load(&groups, &subscribers, &publishers, [churn, &ending])
     }
 
     /// Adds the stages. The sample begins in the second warm-up, so that reading the counters delays

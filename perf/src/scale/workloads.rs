@@ -61,7 +61,7 @@ pub(super) fn waiting_fleet(devices: u32, seconds: u32) -> Load {
     workload.closed_loop()
 }
 
-/// The load of `perf fleet` with persistent sessions, where each device logs in as its own user.
+/// The load of `perf fleet --variants new-topics` with persistent sessions, where each device logs in as its own user.
 pub(super) fn fleet(pace: fn(Workload) -> Load, rate: u32, seconds: u32) -> Result<Load> {
     let mut load = pace(Workload {
         devices: DEVICES,
