@@ -1,4 +1,10 @@
 //! Validates JSON text and records where each value is.
+#![expect(
+    clippy::inline_always,
+    reason = "a call costs as much as a token, which the gate's mix `rule` shows"
+)]
+
+use core::hint::cold_path;
 
 use super::search::{skip_digits, skip_unescaped};
 use crate::JsonError;
@@ -57,6 +63,9 @@ pub(super) fn scan(text: &[u8], spans: &mut Vec<Span>) -> Result<(), JsonError> 
 }
 
 /// Each method takes the offset where its token starts and returns the one after it.
+///
+/// It is passed by value and all hot methods but `container` are inlined, so the text stays in
+/// registers.
 #[derive(Clone, Copy)]
 struct Scanner<'a> {
     text: &'a [u8],
@@ -64,10 +73,12 @@ struct Scanner<'a> {
 
 impl Scanner<'_> {
     /// The byte at `at`. Past the end it is 0, which is valid nowhere.
+    #[inline(always)]
     fn byte(self, at: usize) -> u8 {
         self.text.get(at).copied().unwrap_or(0)
     }
 
+    #[inline(always)]
     fn skip_space(self, mut at: usize) -> usize {
         while matches!(self.byte(at), b' ' | b'\n' | b'\r' | b'\t') {
             at += 1;
@@ -76,8 +87,10 @@ impl Scanner<'_> {
     }
 
     /// Optional white space, then `byte`.
+    #[inline(always)]
     fn punctuation(self, mut at: usize, byte: u8) -> Scanned {
         if self.byte(at) != byte {
+            cold_path();
             at = self.skip_space(at);
             if self.byte(at) != byte {
                 return Err(syntax(at));
@@ -87,6 +100,7 @@ impl Scanner<'_> {
     }
 
     /// Optional white space, then a value.
+    #[inline(always)]
     fn value(self, mut at: usize, depth: usize, spans: &mut Vec<Span>) -> Scanned {
         if self.byte(at) <= b' ' {
             at = self.skip_space(at);
@@ -110,6 +124,7 @@ impl Scanner<'_> {
     }
 
     /// What `printf` and JavaScript write for a float that JSON cannot express. It reads as `null`.
+    #[cold]
     fn not_finite(self, start: usize) -> Scanned {
         let at = start + usize::from(self.byte(start) == b'-');
         let is_next = |word: &&[u8]| {
@@ -121,6 +136,7 @@ impl Scanner<'_> {
     }
 
     /// The object or array that `CLOSE` ends.
+    #[inline(never)]
     fn container<const CLOSE: u8>(
         self,
         start: usize,
@@ -158,6 +174,7 @@ impl Scanner<'_> {
     }
 
     /// The rest of a string after its opening quote.
+    #[inline(always)]
     fn string(self, start: usize, spans: &mut Vec<Span>) -> Scanned {
         let (mut shape, mut end) = (Shape::String, skip_unescaped(self.text, start));
         if self.byte(end) != b'"' {
@@ -168,6 +185,7 @@ impl Scanner<'_> {
     }
 
     /// The content of a string from its first escape on.
+    #[cold]
     fn escaped(self, mut at: usize) -> Scanned {
         while self.byte(at) != b'"' {
             let (_, length) = unescape(&self.text[at..]).ok_or(syntax(at))?;
@@ -176,12 +194,14 @@ impl Scanner<'_> {
         Ok(at)
     }
 
+    #[inline(always)]
     fn word(self, at: usize, word: &[u8]) -> Scanned {
         let is_next = self.text[at..].starts_with(word);
         is_next.then_some(at + word.len()).ok_or(syntax(at))
     }
 
     /// A number from its first digit on.
+    #[inline(always)]
     fn unsigned(self, start: usize) -> Scanned {
         let mut at = start + 1;
         if self.byte(start) != b'0' {
@@ -197,6 +217,7 @@ impl Scanner<'_> {
         Ok(at)
     }
 
+    #[inline(always)]
     fn digits(self, start: usize) -> Scanned {
         let at = skip_digits(self.text, start);
         if at == start { Err(syntax(at)) } else { Ok(at) }

@@ -1,4 +1,8 @@
 //! Finds the end of a run of bytes, 16 bytes at a time.
+#![expect(
+    clippy::inline_always,
+    reason = "a call costs as much as a token, which the gate's mix `rule` shows"
+)]
 
 use core::hint::black_box;
 
@@ -6,6 +10,7 @@ use core::hint::black_box;
 const LANES: usize = 16;
 
 /// The offset of the first quote, backslash or control character from `at` on, or the length.
+#[inline(always)]
 pub(super) fn skip_unescaped(text: &[u8], at: usize) -> usize {
     // Flipping one bit moves the quote next to the control characters, which saves a comparison.
     find(text, at, |byte| (byte ^ 2) <= 0x20 || byte == b'\\')
@@ -19,10 +24,12 @@ pub(super) fn is_plain(text: &[u8]) -> bool {
 }
 
 /// The offset of the first byte from `at` on that is not a digit, or the length.
+#[inline(always)]
 pub(super) fn skip_digits(text: &[u8], at: usize) -> usize {
     find(text, at, |byte| !byte.is_ascii_digit())
 }
 
+#[inline(always)]
 fn find(text: &[u8], mut at: usize, is_end: impl Fn(u8) -> bool) -> usize {
     while let Some(chunk) = text.get(at..at + LANES) {
         // A loop of fixed length without an exit compiles to vector comparisons.
