@@ -22,8 +22,8 @@ pub(crate) struct Program {
 
 pub(crate) const BROKER: Program = Program::new("broker-server", "--bin", "skein");
 pub(crate) const GENERATOR: Program = Program::new("loadgen-cli", "--bin", "loadgen");
-/// The engine without sockets.
-pub(crate) const ENGINE: Program = Program::new("shard-engine", "--example", "engine_cost");
+/// Plays mixes of the production workload on engines without sockets.
+pub(crate) const MIXES: Program = Program::new("broker-mixes", "--bin", "mixes");
 
 /// The environment variable that names a directory of prebuilt programs.
 const PREBUILT: &str = "SKEIN_PERF_PROGRAMS";
@@ -137,11 +137,15 @@ impl Programs {
             eprintln!("perf: building {name} of {}", program.package);
             command.args([kind, name]);
         }
+        // With `SKEIN_LINT`, clippy is the compiler, and it generates other code than rustc.
+        let is_passed_on = |name: &OsStr| {
+            !is_about_this_package(name) && (profile == Profile::Dev || name != "SKEIN_LINT")
+        };
         let output = command
             .arg("--message-format=json-render-diagnostics")
             .current_dir(root())
             .env_clear()
-            .envs(env::vars_os().filter(|(name, _)| !is_about_this_package(name)))
+            .envs(env::vars_os().filter(|(name, _)| is_passed_on(name)))
             // Incremental builds use more codegen units and produce slower code.
             .envs((profile != Profile::Dev).then_some(("CARGO_INCREMENTAL", "0")))
             .stdin(Stdio::null())
@@ -167,7 +171,7 @@ impl Programs {
     }
 }
 
-/// The compiler's version, `rustc 1.95.0 (59807616e 2026-04-14)`.
+/// The compiler's version, such as `rustc 1.100.0 (HASH DATE)`.
 pub(crate) fn compiler() -> Result<String> {
     let output = Command::new(tool("RUSTC", "rustc"))
         .arg("--version")

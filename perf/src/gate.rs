@@ -21,6 +21,7 @@ mod stored;
 mod system_calls;
 mod table;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf, absolute};
 use std::process::ExitCode;
@@ -41,7 +42,7 @@ use crate::interrupt::Interrupt;
 pub(crate) use memory::connection;
 
 use baseline::Baseline;
-use figure::Figure;
+use figure::{Figure, Kind};
 use judge::{Judgement, Row};
 use source::{InjectedCost, Source};
 
@@ -53,16 +54,19 @@ const ATTEMPTS: usize = 3;
 
 /// Compares instruction, allocation, system call and memory counts with the baseline
 ///
-/// Builds the benchmarks and the broker. Exit codes: 0 passed, 1 a measurement failed, 2 usage
+/// Builds the mixes, the benchmarks and the broker. Exit codes: 0 passed, 1 a measurement failed, 2 usage
 /// error, 3 a figure regressed, exceeds its limit or has no baseline.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct GateOptions {
     /// Measure only figures that match this regular expression; repeatable
     #[arg(long, value_name = "PATTERN")]
     only: Vec<Regex>,
-    /// Write the measured values to the baseline, and print the changes
+    /// Write the measured values to the baseline, except instruction counts, and print the changes
     #[arg(long)]
     update: bool,
+    /// Update only the instruction counts, as those of this release
+    #[arg(long, requires = "update", value_name = "VERSION")]
+    release: Option<String>,
     /// Print this above the changes, for the commit message
     #[arg(long, requires = "update", value_name = "TEXT")]
     reason: Option<String>,
@@ -75,10 +79,13 @@ pub(crate) struct GateOptions {
     /// Watch this broker, such as an earlier release, instead of building one
     #[arg(long, value_name = "FILE")]
     broker: Option<PathBuf>,
+    /// Count this build of broker/mixes, such as that of an earlier release, instead of building one
+    #[arg(long, value_name = "FILE")]
+    mixes: Option<PathBuf>,
     /// Only list the figures
     #[arg(long)]
     list: bool,
-    /// Only build the counted programs
+    /// Only build the mixes
     #[arg(long, conflicts_with = "update")]
     build: bool,
     /// Inject a regression, to test the gate
@@ -104,8 +111,10 @@ struct Document<'a> {
 pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
     let sources = catalogue::sources();
     let all: Vec<Figure> = sources.iter().flat_map(Source::figures).collect();
-    let chosen =
-        |name: &str| options.only.is_empty() || options.only.iter().any(|only| only.is_match(name));
+    let chosen = |name: &str| {
+        (options.only.is_empty() || options.only.iter().any(|only| only.is_match(name)))
+            && (options.release.is_none() || name.ends_with(Kind::Instructions.word()))
+    };
     if options.list {
         for figure in all.iter().filter(|figure| chosen(&figure.name)) {
             println!("{:44} {}", figure.name, figure.unit);
@@ -113,7 +122,7 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     if options.build {
-        build_counted(sources.iter().map(|it| it.program), &Interrupt::watch()?)?;
+        Programs::default().add([build::MIXES], Profile::Dist, &Interrupt::watch()?)?;
         return Ok(ExitCode::SUCCESS);
     }
     ensure!(
@@ -123,7 +132,7 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
     let path = options.baseline.clone().unwrap_or_else(default_baseline);
     let mut baseline = Baseline::load(&path)?;
     let stale = baseline.stale(&all);
-    if !options.update && !stale.is_empty() {
+    if (!options.update || options.release.is_some()) && !stale.is_empty() {
         bail!(
             "{} has figures that do not exist: {}; perf gate --update removes them",
             path.display(),
@@ -131,20 +140,27 @@ pub(crate) fn run(options: &GateOptions) -> Result<ExitCode> {
         );
     }
     let compiler = build::compiler()?;
-    let rows = rows(&sources, &chosen, options, &baseline)?;
+    let mut rows = rows(&sources, &chosen, options, &baseline)?;
     let passed = rows.iter().all(Row::passes);
     if let Some(json) = &options.json {
         write_json(json, &compiler, passed, &rows)?;
     }
     print!("{}", table::render(&rows));
     if options.update {
-        let changes = baseline.update(&rows, &stale, &compiler)?;
+        let changes = match &options.release {
+            Some(release) => baseline.set_release(&rows, release, &compiler)?,
+            None => baseline.update(&rows, &stale)?,
+        };
         baseline.save(&path)?;
         println!("{} changes in {}", changes.len(), path.display());
         for line in options.reason.iter().chain(&changes) {
             println!("{line}");
         }
-        return Ok(ExitCode::SUCCESS);
+        // What the update has left as it was can still fail.
+        rows.retain(|row| options.release.is_none() && row.kind == Kind::Instructions);
+        if rows.iter().all(Row::passes) {
+            return Ok(ExitCode::SUCCESS);
+        }
     }
     print!("{}", table::conclusion(&rows, &baseline, &compiler));
     let has_unmeasured = rows.iter().any(|row| row.judgement == Judgement::Failed);
@@ -197,16 +213,8 @@ fn measure(
     let mut bench = Bench::new(&[])?;
     let needed = |source: &&Source| source.figures().iter().any(|figure| chosen(&figure.name));
     let sources: Vec<&Source> = sources.iter().filter(needed).collect();
-    let wanted = || sources.iter().map(|source| source.program);
-    bench.programs = build_counted(wanted(), &bench.interrupt)?;
-    if let Some(path) = &options.broker {
-        ensure!(path.is_file(), "{} is missing", path.display());
-        bench.programs.insert(build::BROKER, absolute(path)?);
-    } else {
-        // Its memory and system calls do not depend on optimisation.
-        let broker = wanted().filter(|program| *program == build::BROKER);
-        bench.programs.add(broker, Profile::Dev, &bench.interrupt)?;
-    }
+    let wanted = sources.iter().map(|source| source.program);
+    bench.programs = programs(wanted.collect(), options, &bench.interrupt)?;
     let started = Instant::now();
     let results = measure_sources(&sources, |source| {
         bench.interrupt.check()?;
@@ -226,15 +234,27 @@ fn measure(
     Ok(measured)
 }
 
-/// Builds the benchmark programs among `programs`, whose instructions or heap bytes are counted.
-fn build_counted(
-    programs: impl Iterator<Item = Program>,
+/// Builds the `wanted` programs that the options do not supply. Only instruction counts depend on optimisation, so the others
+/// share the build of the tests.
+fn programs(
+    mut wanted: BTreeSet<Program>,
+    options: &GateOptions,
     interrupt: &Interrupt,
 ) -> Result<Programs> {
-    let mut built = Programs::default();
-    let counted = programs.filter(|program| *program != build::BROKER);
-    built.add(counted, Profile::Release, interrupt)?;
-    Ok(built)
+    let mut programs = Programs::default();
+    for (program, path) in [
+        (build::BROKER, &options.broker),
+        (build::MIXES, &options.mixes),
+    ] {
+        if let Some(path) = path {
+            ensure!(path.is_file(), "{} is missing", path.display());
+            programs.insert(program, absolute(path)?);
+            wanted.remove(&program);
+        }
+    }
+    programs.add(wanted.take(&build::MIXES), Profile::Dist, interrupt)?;
+    programs.add(wanted, Profile::Dev, interrupt)?;
+    Ok(programs)
 }
 
 /// The result of each source, in their order. Counts do not depend on load, so those are measured on all cores; the

@@ -7,8 +7,8 @@ use std::process::{Command, Output};
 
 use tempfile::TempDir;
 
-/// Two figures of one program, to keep the build small.
-const FIGURES: &str = "^publish-qos0-(instructions|allocations)$";
+/// The figures of the mix that is counted soonest.
+const FIGURES: &str = "^mix-qos0-(instructions|allocations)$";
 
 fn gate(baseline: &Path, arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_perf"))
@@ -52,6 +52,9 @@ fn folder() -> (TempDir, PathBuf) {
 fn only_injected_regressions_fail_the_gate() {
     let (_folder, baseline) = folder();
     let only = ["--only", FIGURES];
+    let release = ["--update", "--release", "1.0"];
+    let counted = gate(&baseline, &[&only[..], &release].concat());
+    assert_eq!(counted.status.code(), Some(0), "{}", printed(&counted));
     let update = gate(
         &baseline,
         &[&only[..], &["--update", "--reason", "a test"]].concat(),
@@ -59,7 +62,7 @@ fn only_injected_regressions_fail_the_gate() {
     assert_eq!(update.status.code(), Some(0), "{}", printed(&update));
     let written = fs::read_to_string(&baseline).expect("it was written");
     assert!(!written.contains("a test"), "{written}");
-    assert!(printed(&update).contains("\na test\npublish-qos0-"));
+    assert!(printed(&update).contains("\na test\nmix-qos0-"));
 
     let same = gate(&baseline, &only);
     assert_eq!(same.status.code(), Some(0), "{}", printed(&same));
@@ -73,17 +76,17 @@ fn only_injected_regressions_fail_the_gate() {
         "{}",
         printed(&allocation)
     );
-    let words = row(&allocation, "publish-qos0-allocations");
+    let words = row(&allocation, "mix-qos0-allocations");
     assert_eq!(words[0], "WORSE");
     let [now, before] = [&words[2], &words[3]].map(|word| word.parse::<f64>().expect("a number"));
     assert!((now - before - 1.0).abs() < 0.01, "{words:?}");
-    assert!(printed(&allocation).contains("cost more than allowed: publish-qos0-"));
+    assert!(printed(&allocation).contains("cost more than allowed: mix-qos0-"));
     assert!(printed(&allocation).contains("the gate failed"));
 
     let work = plant("work");
     assert_eq!(work.status.code(), Some(3), "{}", printed(&work));
-    assert_eq!(row(&work, "publish-qos0-instructions")[0], "WORSE");
-    assert_eq!(row(&work, "publish-qos0-allocations")[0], "ok");
+    assert_eq!(row(&work, "mix-qos0-instructions")[0], "WORSE");
+    assert_eq!(row(&work, "mix-qos0-allocations")[0], "ok");
 }
 
 #[test]

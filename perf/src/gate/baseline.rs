@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::figure::Figure;
+use super::figure::{Figure, Kind};
 use super::judge::{Judgement, Row};
 
 /// The only supported schema version.
@@ -18,8 +18,9 @@ const NEGLIGIBLE: f64 = 0.001;
 
 /// The file's header comment.
 const HEADER: &str = "\
-# What `perf gate` compares with. The values and the compiler are written by
-# `perf gate --update`; tolerances and limits are yours to change.
+# What `perf gate` compares with. The values are written by `perf gate --update`;
+# tolerances and limits are yours to change. Instruction counts are those of the
+# release below, and change only with `--update --release`.
 #
 # value:     what was measured when the baseline was taken
 # tolerance: how much more passes, as a part of the value
@@ -33,7 +34,9 @@ const HEADER: &str = "\
 #[serde(deny_unknown_fields)]
 pub(crate) struct Baseline {
     schema: u32,
-    /// The compiler version of the last update, which affects code generation.
+    /// The release whose instructions were counted.
+    pub(crate) release: Option<String>,
+    /// The compiler that built it for that.
     pub(crate) compiler: Option<String>,
     #[serde(default)]
     pub(crate) figures: BTreeMap<String, Bounds>,
@@ -59,6 +62,7 @@ impl Default for Baseline {
     fn default() -> Self {
         Self {
             schema: SCHEMA,
+            release: None,
             compiler: None,
             figures: BTreeMap::new(),
         }
@@ -107,38 +111,48 @@ impl Baseline {
         names.cloned().collect()
     }
 
-    /// Adopts the measured values and removes `stale` figures, keeping tolerances and limits.
+    /// Adopts the measured values, except instruction counts, and removes `stale` figures. Keeps tolerances and limits.
     /// Returns a line for each figure that changed.
     ///
     /// # Errors
     ///
     /// If a figure was not measured or is over its limit; nothing is changed then.
-    pub(crate) fn update(
-        &mut self,
-        rows: &[Row],
-        stale: &[String],
-        compiler: &str,
-    ) -> Result<Vec<String>> {
-        for row in rows {
-            let name = &row.name;
-            match row.judgement {
-                Judgement::Failed => bail!("{name} could not be measured; nothing is updated"),
-                Judgement::OverLimit => {
-                    bail!("{name} is over its limit; fix it or edit the limit; nothing is updated")
-                }
-                Judgement::Better | Judgement::New | Judgement::Within | Judgement::Worse => {}
-            }
-        }
+    pub(crate) fn update(&mut self, rows: &[Row], stale: &[String]) -> Result<Vec<String>> {
+        check_adoptable(rows)?;
         let mut changes = Vec::new();
         for name in stale {
             self.figures.remove(name);
             changes.push(format!("{name} was removed"));
         }
-        for row in rows {
-            changes.extend(self.replace(row));
+        let rows = rows.iter().filter(|row| row.kind != Kind::Instructions);
+        changes.extend(rows.filter_map(|row| self.replace(row)));
+        Ok(changes)
+    }
+
+    /// Adopts the instruction counts as those of `release`, and no other value. Returns a line for each change.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::update`], and if `rows` lacks an instruction count of the baseline.
+    pub(crate) fn set_release(
+        &mut self,
+        rows: &[Row],
+        release: &str,
+        compiler: &str,
+    ) -> Result<Vec<String>> {
+        check_adoptable(rows)?;
+        let counts = || rows.iter().filter(|row| row.kind == Kind::Instructions);
+        for name in self.figures.keys() {
+            ensure!(
+                !name.ends_with(Kind::Instructions.word()) || counts().any(|it| it.name == *name),
+                "{name} was not measured, and all instruction counts are of one release; nothing is updated"
+            );
         }
-        if !changes.is_empty() {
-            self.compiler = Some(compiler.to_owned());
+        let mut changes: Vec<_> = counts().filter_map(|row| self.replace(row)).collect();
+        let origin = (Some(release.to_owned()), Some(compiler.to_owned()));
+        if (&self.release, &self.compiler) != (&origin.0, &origin.1) {
+            (self.release, self.compiler) = origin;
+            changes.push(format!("instructions are of {release}, with {compiler}"));
         }
         Ok(changes)
     }
@@ -182,6 +196,20 @@ impl Baseline {
     fn text(&self) -> Result<String> {
         Ok(format!("{HEADER}{}", toml::to_string_pretty(self)?))
     }
+}
+
+fn check_adoptable(rows: &[Row]) -> Result<()> {
+    for row in rows {
+        let name = &row.name;
+        match row.judgement {
+            Judgement::Failed => bail!("{name} could not be measured; nothing is updated"),
+            Judgement::OverLimit => {
+                bail!("{name} is over its limit; fix it or edit the limit; nothing is updated")
+            }
+            Judgement::Better | Judgement::New | Judgement::Within | Judgement::Worse => {}
+        }
+    }
+    Ok(())
 }
 
 /// Rounds to three decimals, the useful precision of the counts.

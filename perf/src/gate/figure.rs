@@ -66,14 +66,14 @@ impl Kind {
 
     /// The default allowed increase, as a fraction of the baseline.
     ///
-    /// At least twice the spread seen during concurrent builds; `perf/README.md` has the table.
+    /// For a running broker, at least twice the spread seen during concurrent builds; `perf/README.md` has the table.
     pub(crate) const fn tolerance(self) -> f64 {
         match self {
             Self::Allocations | Self::RouteQueries | Self::TableBytes | Self::UnusedShards => 0.0,
             Self::Bytes => 0.06,
             Self::Connections => 0.25,
-            Self::LinkFrames => 0.1,
-            Self::Instructions | Self::LogBytes => 0.03,
+            Self::Instructions | Self::LinkFrames => 0.1,
+            Self::LogBytes => 0.03,
             Self::SystemCalls => 0.05,
         }
     }

@@ -3,11 +3,10 @@
 use anyhow::Result;
 use clap::ValueEnum;
 
-use super::callgrind::{self, COUNTED, Operations};
 use super::figure::{Figure, Kind};
 use super::memory::{self, MemoryItem};
 use super::pairs::Traffic;
-use super::{allocated, cluster, consumed, stored, system_calls};
+use super::{allocated, callgrind, cluster, consumed, stored, system_calls};
 use crate::bench::Bench;
 use crate::build::Program;
 
@@ -16,7 +15,7 @@ use crate::build::Program;
 pub(crate) enum InjectedCost {
     /// One more allocation per operation
     Allocation,
-    /// A hundred loop iterations per operation
+    /// A thousand loop iterations per operation
     Work,
 }
 
@@ -26,7 +25,7 @@ pub(crate) struct Source {
     /// The prefix of its figures' names.
     pub(crate) name: String,
     pub(crate) program: Program,
-    /// Separated by spaces. The item or operation count is appended.
+    /// Separated by spaces.
     arguments: String,
     /// The denominator of the unit, such as `message`.
     item: &'static str,
@@ -42,11 +41,10 @@ pub(crate) enum Method {
     BesideBacklog,
     /// Connections, frames and the spread of work in a cluster.
     Cluster,
-    /// Instructions and allocations under callgrind, optionally only within matching functions.
-    /// Programs that use [`COUNTED`] support `--plant`.
-    Counted(Operations, Option<&'static str>),
     /// Resident bytes of the broker.
     Memory(MemoryItem),
+    /// Instructions and allocations of a mix, under callgrind.
+    Mix,
     /// Log bytes of three nodes for consumed messages.
     Replicated,
     /// Route queries between the shards of a broker.
@@ -75,7 +73,7 @@ impl Source {
     pub(crate) fn figures(&self) -> Vec<Figure> {
         let kinds: &[Kind] = match self.method {
             Method::Cluster => return cluster::figures(&self.name),
-            Method::Counted(..) => &[Kind::Instructions, Kind::Allocations],
+            Method::Mix => &[Kind::Instructions, Kind::Allocations],
             Method::Allocated(_) | Method::Memory(_) => &[Kind::Bytes],
             Method::RouteQueries => &[Kind::RouteQueries],
             Method::Stored => &[Kind::SystemCalls, Kind::LogBytes],
@@ -97,15 +95,13 @@ impl Source {
             }
             Method::BesideBacklog => vec![consumed::beside_backlog(bench)?],
             Method::Cluster => cluster::measure(bench)?,
-            Method::Counted(operations, function_pattern) => {
-                let injected = match plant.filter(|_| function_pattern == Some(COUNTED)) {
-                    Some(InjectedCost::Allocation) => vec!["--plant", "1"],
-                    Some(InjectedCost::Work) => vec!["--plant", "2"],
-                    None => Vec::new(),
-                };
-                let arguments = [injected, arguments].concat();
-                let costs =
-                    callgrind::measure(path, &arguments, operations, function_pattern, interrupt)?;
+            Method::Mix => {
+                let injected = plant.map(|cost| match cost {
+                    InjectedCost::Allocation => "allocation",
+                    InjectedCost::Work => "work",
+                });
+                let arguments = [arguments, injected.into_iter().collect()].concat();
+                let costs = callgrind::measure(path, &arguments, interrupt)?;
                 vec![costs.instructions, costs.allocations]
             }
             Method::Memory(held) => vec![memory::measure(path, held, interrupt)?],

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use loadgen_report::document::Table;
 
 use super::baseline::Baseline;
+use super::figure::Kind;
 use super::judge::{Judgement, Row};
 
 /// The table, with one line per figure.
@@ -42,13 +43,16 @@ pub(crate) fn conclusion(rows: &[Row], baseline: &Baseline, compiler: &str) -> S
         let rows = rows.iter().filter(|row| wanted.contains(&row.judgement));
         rows.map(|row| row.name.as_str()).collect::<Vec<_>>()
     };
+    // Instruction counts stay those of the release.
+    let is_gain = |row: &&Row| row.judgement == Judgement::Better && row.kind != Kind::Instructions;
+    let gains = rows.iter().filter(is_gain).map(|row| row.name.as_str());
     let worse = names(&[Judgement::Worse, Judgement::OverLimit]);
     for (names, message) in [
         (worse, "cost more than allowed"),
         (names(&[Judgement::New]), "have no baseline"),
         (names(&[Judgement::Failed]), "could not be measured"),
         (
-            names(&[Judgement::Better]),
+            gains.collect(),
             "are better than the baseline; update it to keep the gain",
         ),
     ] {
@@ -62,18 +66,31 @@ pub(crate) fn conclusion(rows: &[Row], baseline: &Baseline, compiler: &str) -> S
             );
         }
     }
+    let release = baseline
+        .release
+        .as_deref()
+        .unwrap_or("the previous release");
+    let counts = || rows.iter().filter(|row| row.kind == Kind::Instructions);
     if let Some(taken_with) = &baseline.compiler
         && taken_with != compiler
+        && counts().next().is_some()
     {
         _ = writeln!(
             text,
-            "the baseline was taken with {taken_with}, this is {compiler}"
+            "the instructions of {release} were counted with {taken_with}, but this is {compiler}\n\
+             build the mixes of {release} with this compiler, run `perf gate --update --release {release} --mixes FILE`, \
+             and commit the baseline alone; perf/README.md has the commands"
         );
     }
     if rows.iter().all(Row::passes) {
         _ = writeln!(text, "the gate passed: {} figures", rows.len());
-    } else {
+    } else if counts().all(Row::passes) {
         text.push_str("the gate failed; to accept the change: perf gate --update\n");
+    } else {
+        _ = writeln!(
+            text,
+            "the gate failed; instructions are compared with {release}, and --update does not change that"
+        );
     }
     text
 }
@@ -103,7 +120,7 @@ fn number(value: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::baseline::Bounds;
-    use super::super::figure::{Figure, Kind};
+    use super::super::figure::Figure;
     use super::super::judge::judge;
     use super::*;
 
@@ -147,13 +164,20 @@ mod tests {
     #[test]
     fn the_conclusion_names_what_is_wrong_and_what_to_do() {
         let baseline = Baseline::default();
-        let text = conclusion(&rows(&[1000.0, 1100.0, 900.0]), &baseline, "rustc 1");
+        let mut failing = rows(&[1000.0, 1100.0, 900.0]);
+        let text = conclusion(&failing, &baseline, "rustc 1");
         assert!(
             text.contains("1 of 3 cost more than allowed: f1-instructions\n"),
             "{text}"
         );
+        assert!(!text.contains("better than the baseline"), "{text}");
+        assert!(text.contains("failed; instructions are compared"), "{text}");
+        for row in &mut failing {
+            row.kind = Kind::Bytes;
+        }
+        let text = conclusion(&failing, &baseline, "rustc 1");
         assert!(text.contains("better than the baseline"), "{text}");
-        assert!(text.contains("the gate failed"), "{text}");
+        assert!(text.contains("failed; to accept the change"), "{text}");
         let text = conclusion(&rows(&[1000.0, 900.0]), &baseline, "rustc 1");
         assert!(text.ends_with("the gate passed: 2 figures\n"), "{text}");
     }
@@ -175,9 +199,11 @@ mod tests {
     fn another_compiler_is_named() {
         let mut baseline = Baseline::default();
         baseline.compiler = Some("rustc 1".to_owned());
-        let message = "the baseline was taken with rustc 1, this is rustc 2\n";
-        assert!(conclusion(&rows(&[1000.0]), &baseline, "rustc 2").contains(message));
-        assert!(!conclusion(&rows(&[1000.0]), &baseline, "rustc 1").contains("taken with"));
+        baseline.release = Some("1.0".to_owned());
+        let text = conclusion(&rows(&[1000.0]), &baseline, "rustc 2");
+        assert!(text.contains("of 1.0 were counted with rustc 1, but this is rustc 2\n"));
+        assert!(text.contains("--update --release 1.0 --mixes FILE"));
+        assert!(!conclusion(&rows(&[1000.0]), &baseline, "rustc 1").contains("counted with"));
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! Tests of parsing, updating and validating the baseline.
 
-use super::super::figure::Kind;
 use super::super::judge::judge;
 use super::*;
 
 const TEXT: &str = r#"
 schema = 1
+release = "1.0"
 compiler = "rustc 1"
 
 [figures.publish-instructions]
@@ -22,7 +22,7 @@ fn publish() -> Figure {
 fn updated(value: f64) -> Result<(Baseline, Vec<String>)> {
     let mut baseline = Baseline::parse(TEXT)?;
     let row = judge(publish(), Ok(value), &baseline);
-    let changes = baseline.update(&[row], &[], "rustc 2")?;
+    let changes = baseline.set_release(&[row], "1.0", "rustc 1")?;
     Ok((baseline, changes))
 }
 
@@ -33,7 +33,8 @@ fn the_baseline_round_trips() {
     assert!(text.starts_with("# What `perf gate`"), "{text}");
     let again = Baseline::parse(&text).unwrap();
     assert_eq!(again.figures, baseline.figures);
-    assert_eq!(again.compiler.as_deref(), Some("rustc 2"));
+    assert_eq!(again.release.as_deref(), Some("1.0"));
+    assert_eq!(again.compiler.as_deref(), Some("rustc 1"));
 }
 
 #[test]
@@ -52,8 +53,30 @@ fn an_update_above_the_limit_or_without_a_value_is_refused() {
     assert!(error.to_string().contains("over its limit"), "{error}");
     let mut baseline = Baseline::parse(TEXT).unwrap();
     let row = judge(publish(), Err(anyhow::anyhow!("no valgrind")), &baseline);
-    assert!(baseline.update(&[row], &[], "rustc 2").is_err());
+    let rows = [row];
+    assert!(baseline.update(&rows, &[]).is_err());
+    assert!(baseline.set_release(&rows, "1.0", "rustc 2").is_err());
     assert_eq!(baseline.compiler.as_deref(), Some("rustc 1"));
+}
+
+#[test]
+fn instruction_counts_change_only_with_a_release_and_all_together() {
+    let mut baseline = Baseline::parse(TEXT).unwrap();
+    let allocations = Figure::new("publish", Kind::Allocations, "message");
+    let rows = [publish(), allocations].map(|figure| judge(figure, Ok(950.0), &baseline));
+    let changes = baseline.update(&rows, &[]).unwrap();
+    assert_eq!(
+        changes,
+        ["publish-allocations: 950 allocations per message"]
+    );
+    assert!((baseline.figures["publish-instructions"].value - 877.5).abs() < 1e-9);
+
+    let mut baseline = Baseline::parse(TEXT).unwrap();
+    assert!(baseline.set_release(&rows[1..], "2.0", "rustc 2").is_err());
+    let changes = baseline.set_release(&rows, "2.0", "rustc 2").unwrap();
+    assert_eq!(changes[1..], ["instructions are of 2.0, with rustc 2"]);
+    assert!((baseline.figures["publish-instructions"].value - 950.0).abs() < 1e-9);
+    assert_eq!(baseline.figures.len(), 1);
 }
 
 #[test]
@@ -69,7 +92,7 @@ fn a_new_figure_gets_the_tolerance_of_its_kind() {
     let mut baseline = Baseline::default();
     let figure = Figure::new("publish", Kind::Allocations, "message");
     let row = judge(figure, Ok(0.0), &baseline);
-    assert_eq!(baseline.update(&[row], &[], "rustc 1").unwrap().len(), 1);
+    assert_eq!(baseline.update(&[row], &[]).unwrap().len(), 1);
     let allowed = &baseline.figures["publish-allocations"];
     assert_eq!((allowed.tolerance, allowed.slack), (0.0, 0.01));
     assert!(allowed.upper_bound() < 1.0);
@@ -81,7 +104,7 @@ fn an_update_removes_stale_figures() {
     let stale = baseline.stale(&[Figure::new("other", Kind::Bytes, "connection")]);
     assert_eq!(stale, ["publish-instructions"]);
     assert!(baseline.stale(&[publish()]).is_empty());
-    let changes = baseline.update(&[], &stale, "rustc 2").unwrap();
+    let changes = baseline.update(&[], &stale).unwrap();
     assert!(baseline.figures.is_empty());
     assert_eq!(changes, ["publish-instructions was removed"]);
 }
