@@ -240,7 +240,7 @@ pub(crate) struct History {
     pub(crate) interruptions: Vec<Seq>,
     /// Indexed by process number.
     pub(crate) restarts: Vec<Restart>,
-    /// The size of the steps of a standalone broker's wall clock, once there has been one.
+    /// The size of the steps of the wall clocks, for the checks of expiry.
     pub(crate) clock_step: Duration,
     /// When a shard of a cluster was told that its wall clock had jumped.
     pub(crate) clock_jumps: Vec<Instant>,

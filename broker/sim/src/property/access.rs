@@ -3,7 +3,7 @@
 //! A version of the ACL may be in force from the operator's request until all shards have confirmed a later one. A backend's
 //! is in force until the cache time after the next change. What is published while its subscription is denied may be lost.
 //!
-//! Source: guide/security-reference.md, "Reloading".
+//! Source: guide/security-reference.md, "Reloading". The clauses of the known faults of denials and grants are stricter than that page.
 
 use shard_engine::Engine;
 use wire_mqtt::ReasonCode;

@@ -64,7 +64,8 @@ impl Claim<'_> {
             return Some(KnownFault::LimitDropsCommandState);
         }
         let is_corrected = self.last_state() != self.report.state;
-        (self.is_cluster && is_corrected).then_some(KnownFault::DeposedLeaderAnswers)
+        (self.is_cluster && self.is_interrupted && is_corrected)
+            .then_some(KnownFault::DeposedLeaderAnswers)
     }
 
     fn ensure(&self, holds: bool, otherwise: &str) -> Checked {
@@ -178,7 +179,7 @@ impl TenancyOracle<'_> {
         }
     }
 
-    /// Checks that the device never gets the command. A known fault can excuse only a delivery from before the report.
+    /// Checks that the device never gets the command. No known fault excuses a delivery on a connection that began after the report.
     fn check_gone(&mut self, claim: &Claim<'_>, fault: Option<KnownFault>) -> Checked {
         let connection = claim.arrival.map(|it| &self.history.connections[it.link.0]);
         let is_later = connection.is_some_and(|it| it.begun > claim.report.received);
@@ -191,10 +192,11 @@ impl TenancyOracle<'_> {
 
     /// The known fault by which the API may miss the receipt of a command that has left its queue.
     fn lost_receipt(&self, claim: &Claim<'_>) -> Option<KnownFault> {
-        if matches!(
+        let is_corrected = matches!(
             claim.last_state(),
             CommandState::Delivered | CommandState::Withdrawn
-        ) {
+        );
+        if claim.is_cluster && is_corrected {
             Some(KnownFault::LateReceiptShowsDropped)
         } else if claim.is_limited {
             Some(KnownFault::LimitDropsCommandState)

@@ -21,7 +21,7 @@ impl TenancyOracle<'_> {
         {
             for delivery in &session.deliveries {
                 match delivery.message.map(|id| self.history.message(id)) {
-                    Some(message) => self.check_message(session, message),
+                    Some(message) => self.check_message(session, message)?,
                     None => self.check_alert(session, delivery)?,
                 }
             }
@@ -29,7 +29,7 @@ impl TenancyOracle<'_> {
         Ok(())
     }
 
-    fn check_message(&mut self, session: &Session, message: &Published) {
+    fn check_message(&mut self, session: &Session, message: &Published) -> Checked {
         self.stats.tenant_deliveries += 1;
         self.stats.tenant_wills += u64::from(message.is_will());
         self.stats.tenant_delayed += u64::from(message.delay_s.is_some());
@@ -46,9 +46,11 @@ impl TenancyOracle<'_> {
                     message.topic
                 )
             });
-            self.findings
-                .record(KnownFault::ResponseTopicIgnoresTenant, clause);
+            let is_unmounted = request.response_topic.as_ref() == Some(&message.topic);
+            let fault = is_unmounted.then_some(KnownFault::ResponseTopicIgnoresTenant);
+            self.enforce(clause, fault)?;
         }
+        Ok(())
     }
 
     /// The topic of an alert ends with that of the rule's input.
@@ -60,7 +62,8 @@ impl TenancyOracle<'_> {
         });
         let mut inputs = self.history.published.iter().filter(|it| it.topic == input);
         let is_indirect = inputs.any(|it| it.is_will() || it.delay_s.is_some());
-        self.enforce(clause, is_indirect.then_some(KnownFault::RuleLosesTenant))
+        let is_lost = is_indirect && session.tenant == Some("undefined");
+        self.enforce(clause, is_lost.then_some(KnownFault::RuleLosesTenant))
     }
 }
 

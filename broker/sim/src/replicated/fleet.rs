@@ -73,6 +73,8 @@ pub(super) struct Script {
     /// Its next or pending CONNECT discards the stored session.
     discards_session: bool,
     has_unanswered_connect: bool,
+    /// Whether its latest CONNACK was for a clean session, and came only when the node had stopped waiting for the leader.
+    was_admitted_late: bool,
     /// A will, and the leader that has read its DISCONNECT. That is committed by the same leader's next CONNACK.
     withdrawal: Option<(PublishId, Leader)>,
     /// Messages that it must still get acknowledged after the faults.
@@ -127,6 +129,7 @@ impl Script {
                 abandoned: Vec::new(),
                 discards_session: false,
                 has_unanswered_connect: false,
+                was_admitted_late: false,
                 withdrawal: None,
                 probes: 0,
                 withheld: is_leaving.then(Vec::new),

@@ -7,6 +7,7 @@ use super::{Request, Script};
 use crate::client::{Arrival, Event};
 use crate::history::{PublishId, SessionId, WillState};
 use crate::known_fault::KnownFault;
+use crate::replicated::context::SESSION_WAIT;
 use crate::replicated::faults::Trigger;
 use crate::replicated::node_client::Environment;
 use crate::violation::{Checked, ensure};
@@ -113,12 +114,17 @@ impl Script {
                     self.client.id
                 )
             });
-            context
-                .findings
-                .record(KnownFault::CleanStartKeepsStoredSession, is_discarded);
+            if self.was_admitted_late {
+                let fault = KnownFault::CleanStartKeepsStoredSession;
+                context.findings.record(fault, is_discarded);
+            } else {
+                is_discarded?;
+            }
             let oracle = &environment.oracle;
             oracle.connected(had, is_present, self.has_unanswered_connect, context)?;
         }
+        let is_late = context.now.since(sent_at) >= SESSION_WAIT;
+        self.was_admitted_late = self.connection.expiry_s == 0 && is_late;
         for message in self
             .client
             .outbound
