@@ -105,8 +105,8 @@ impl PartitionMap {
         if let Some(previous) = partition.leader.replace(Leader { member, epoch }) {
             partition.revision += 1;
             self.nodes.entry(previous.member.node).and_modify(|node| {
-                // A replay of level 1 records none.
-                if self.level > FeatureLevel::FIRST {
+                // A stored map that has not been raised yet records none, as when it was written.
+                if self.level >= FeatureLevel(4) {
                     node.live_since.get_or_insert(node.generation);
                 }
                 node.generation = version;
