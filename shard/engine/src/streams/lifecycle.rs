@@ -280,6 +280,8 @@ mod tests {
             (40, 301, Resume::Ahead(300)),
             (50, 200, Resume::Intact),
             (50, 250, Resume::Ahead(200)),
+            (EPOCH_UNKNOWN, 300, Resume::Intact),
+            (EPOCH_UNKNOWN, 301, Resume::Ahead(300)),
             (EPOCH_END, 5, Resume::Reset(0)),
         ] {
             let id = head.id.wrapping_add(epoch);
