@@ -45,8 +45,8 @@ pub(crate) struct FleetOptions {
     /// Messages per second of the whole fleet
     #[arg(long, value_delimiter = ',', default_value = "1000,4000", value_parser = value_parser!(u32).range(100..))]
     rates: Vec<u32>,
-    /// Shards of each Skein node, threads of `flashmq`, and schedulers of `emqx` [default: each broker's own]
-    #[arg(long, value_delimiter = ',', value_parser = value_parser!(u32).range(1..=128))]
+    /// Shards of each Skein node, threads of `flashmq`, and schedulers of `emqx` [default: each broker's own, or one with --pin]
+    #[arg(long, value_delimiter = ',', default_value_if("pin", "true", "1"), value_parser = value_parser!(u32).range(1..=128))]
     shards: Vec<u32>,
     /// Another build of Skein to measure in the same rounds; repeatable
     #[arg(long, value_name = "PATH")]

@@ -11,8 +11,8 @@ use anyhow::{Context, Result, ensure};
 use crate::command;
 use crate::interrupt::Interrupt;
 
-/// How long the program may take.
-const TIME_MAX: Duration = Duration::from_mins(1);
+/// How long the program may take. It is not optimised.
+const TIME_MAX: Duration = Duration::from_mins(10);
 
 /// Bytes per item. The count `items` is passed as the last argument.
 pub(crate) fn measure(

@@ -54,7 +54,7 @@ impl Commands {
             for (number, device) in devices.iter().cycle().enumerate() {
                 // Each device gets both kinds, and each node reaches the devices of all nodes.
                 let api = &apis[number / 4 % apis.len()];
-                let is_queued = (number + number / devices.len()) % 2 == 1;
+                let is_queued = (number % devices.len() + number / devices.len()) % 2 == 1;
                 let command = Command::send(api, device, number, is_queued);
                 commands.push(command.with_context(|| format!("command to {}", device.username))?);
                 due += Duration::from_secs_f64(per_s.recip());
