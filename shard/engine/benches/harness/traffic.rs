@@ -31,7 +31,7 @@ pub(crate) enum Kind {
     Plain,
     Alias,
     Expiry,
-    /// An expiry interval, a user property, and a setting that turns the fast path off.
+    /// An expiry interval, and a setting that turns the fast path off.
     General,
     Property,
 }
@@ -105,7 +105,7 @@ impl Bench {
         if matches!(settings.kind, Kind::Expiry | Kind::General) {
             publish.properties.expiry_interval_s = Some(60);
         }
-        if matches!(settings.kind, Kind::Property | Kind::General) {
+        if settings.kind == Kind::Property {
             publish.properties.user_properties = UserProperties::new(&[("site", "plant7")]);
         }
         publish.qos = settings.qos;
