@@ -203,7 +203,6 @@ async fn new_and_restarted_members_have_the_same_map() {
 #[tokio::test(start_paused = true)]
 async fn a_node_does_not_recover_beside_a_refused_one() {
     let cluster = Cluster::of(&[A, B]).await;
-    cluster.upgrade(&[A, B]);
     cluster.beat(&[A, B], None).await;
     let before = cluster.map(A).unwrap().id;
     cluster.node(B).announce_stop().await;
@@ -242,7 +241,6 @@ async fn a_lossy_recovery_opens_the_partitions_only_after_the_imports() {
 async fn neither_of_two_nodes_recovers_after_a_split() {
     for has_restarted in [false, true] {
         let cluster = Cluster::of(&[A, B]).await;
-        cluster.upgrade(&[A, B]);
         cluster.beat(&[A, B], None).await;
         let before = cluster.map(A).unwrap().id;
         if has_restarted {
@@ -260,7 +258,6 @@ async fn neither_of_two_nodes_recovers_after_a_split() {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_returns_behind_a_split_leaves_the_recovery_to_the_other() {
     let cluster = Cluster::of(&[A, B]).await;
-    cluster.upgrade(&[A, B]);
     cluster.beat(&[A, B], None).await;
     let before = cluster.map(A).unwrap().id;
     cluster.node(A).announce_stop().await;
@@ -276,7 +273,6 @@ async fn a_node_that_returns_behind_a_split_leaves_the_recovery_to_the_other() {
 async fn only_one_of_two_nodes_recovers_by_itself_after_a_shutdown() {
     for names in [&[A, B][..], &[A, B, C]] {
         let cluster = Cluster::of(names).await;
-        cluster.upgrade(names);
         cluster.beat(names, None).await;
         let before = cluster.map(A).unwrap();
         cluster.node(B).announce_stop().await;
@@ -350,12 +346,13 @@ async fn the_level_rises_only_when_every_node_is_up_and_supports_it() {
         FeatureLevel::OLDEST,
         "an old node is joining"
     );
+    let head = |level: FeatureLevel| format!(r#"{{"format":{level},"#);
     for file in ["log.json", "state.json"].map(|it| cluster.file(A, it)) {
-        assert!(file.starts_with(r#"{"format":3,"#), "{file}");
+        assert!(file.starts_with(&head(FeatureLevel::OLDEST)), "{file}");
     }
     cluster.upgrade(&[D]);
     assert_eq!(level_after(&[A, B, C]).await, NEXT);
-    assert!(cluster.file(A, "state.json").starts_with(r#"{"format":4,"#));
+    assert!(cluster.file(A, "state.json").starts_with(&head(NEXT)));
 }
 
 #[tokio::test(start_paused = true)]
