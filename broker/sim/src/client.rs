@@ -105,8 +105,8 @@ pub(crate) struct Client {
     pub(crate) reads_stream: bool,
     /// Its latest session.
     pub(crate) session: Option<SessionId>,
-    /// The latest of them that was to outlive a connection.
-    stored: Option<SessionId>,
+    /// The latest of them that was to outlive a connection, unless its script knows that it is gone.
+    pub(crate) stored: Option<SessionId>,
     pub(crate) connection: Option<Connection>,
     /// In-flight publishes by packet id.
     pub(crate) outbound: BTreeMap<PacketId, PublishId>,

@@ -63,8 +63,11 @@ fn check_pairs(history: &History, excuses: Excuses, across_jumps: bool) -> Check
             if across_jumps != (has_jumped && !session.is_stored) {
                 continue;
             }
-            // The first transmission of a resent message may have matched no subscription.
+            // The first transmission of a resent message may have matched no subscription. A node also resends, to a new leader.
+            let mut subscriptions = session.subscriptions.iter();
+            let is_early = !subscriptions.any(|it| it.expected.contains(&id));
             let is_repeated = message.copies() > 1
+                || excuses.is_cluster && session.is_stored && is_early
                 || may_follow_denial(history, session, id)
                 || excuses.was_disk_full && may_follow_refusal(history, message);
             // A crash can undo a drop from this queue.

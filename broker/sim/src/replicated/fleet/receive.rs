@@ -117,7 +117,8 @@ impl Script {
             if self.was_admitted_late {
                 let fault = KnownFault::CleanStartKeepsStoredSession;
                 context.findings.record(fault, is_discarded);
-            } else {
+            } else if !self.has_unanswered_connect {
+                // Otherwise that CONNECT may have begun the session, and `unsolicited` would show an older one.
                 is_discarded?;
             }
             let oracle = &environment.oracle;
@@ -125,6 +126,9 @@ impl Script {
         }
         let is_late = context.now.since(sent_at) >= SESSION_WAIT;
         self.was_admitted_late = self.connection.expiry_s == 0 && is_late;
+        if self.connection.expiry_s == 0 && !is_late {
+            self.client.stored = None;
+        }
         for message in self
             .client
             .outbound
