@@ -1,6 +1,10 @@
 # Before you lower it, read "Scale down" in the guide's containers.md.
 replicaCount: 3
 
+# RollingUpdate replaces one pod at a time, and is refused if that would stop a pod while another is down.
+# OnDelete replaces only the pods that you delete, such as one that needs the change to become ready.
+updateStrategy: RollingUpdate
+
 image:
   # Build the image with scripts/package and push it to your registry.
   repository: skein
@@ -26,7 +30,7 @@ persistence:
   # Empty: the cluster's default.
   storageClass: ""
 
-# The number of shards follows the CPU limit, and `node.max_memory` the memory limit.
+# The number of shards follows the CPU limit, or without one the request. `node.max_memory` follows the memory limit.
 resources:
   requests: { cpu: "2", memory: 2Gi }
   limits: { cpu: "2", memory: 2Gi }

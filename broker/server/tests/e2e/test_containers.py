@@ -44,6 +44,13 @@ def render(tmp_path, *options):
     return {(each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(text)}
 
 
+def config_of(objects):
+    """The file that the pods mount."""
+    volumes = objects["StatefulSet", "skein"]["spec"]["template"]["spec"]["volumes"]
+    (name,) = [each["configMap"]["name"] for each in volumes if each["name"] == "config"]
+    return objects["ConfigMap", name]["data"]["skein.conf"]
+
+
 @pytest.fixture
 def node(tmp_path):
     """Makes brokers under Docker's seccomp rules, from a configuration file and variables. They bind loopback only."""
@@ -103,7 +110,7 @@ def test_the_chart_is_valid_and_unprivileged(tmp_path):
     discovery = objects["Service", stateful["serviceName"]]["spec"]
     assert discovery["clusterIP"] == "None" and discovery["publishNotReadyAddresses"]
     assert discovery["selector"].items() <= stateful["template"]["metadata"]["labels"].items()
-    config = objects["ConfigMap", "skein"]["data"]["skein.conf"]
+    config = config_of(objects)
     assert f'"{stateful["serviceName"]}.iot.svc.cluster.local:7946"' in config
     pod = stateful["template"]["spec"]
     (container,) = pod["containers"]
@@ -138,6 +145,13 @@ def test_the_chart_watches_files_unless_that_is_turned_off(tmp_path):
         assert (variable in pod["containers"][0]["env"]) == (not options)
 
 
+@pytest.mark.parametrize("removed, is_set", [("requests", False), ("limits.cpu", True), ("limits", True)])
+def test_a_pod_without_a_cpu_limit_is_told_its_request(tmp_path, removed, is_set):
+    pod = render(tmp_path, "--set", f"resources.{removed}=null")["StatefulSet", "skein"]["spec"]["template"]["spec"]
+    request = {"resourceFieldRef": {"resource": "requests.cpu", "divisor": "1"}}
+    assert ({"name": "SKEIN_CPU_REQUEST", "valueFrom": request} in pod["containers"][0]["env"]) == is_set
+
+
 @pytest.mark.parametrize("version, field", [("1.34.3", "spec.nodeName"), ("1.35.0-vendor.1", ZONE)])
 def test_the_rack_is_the_zone_where_kubernetes_labels_pods_with_it(tmp_path, version, field):
     pod = render(tmp_path, "--kube-version", version)["StatefulSet", "skein"]["spec"]["template"]["spec"]
@@ -150,6 +164,7 @@ def test_the_rack_is_the_zone_where_kubernetes_labels_pods_with_it(tmp_path, ver
         ("replicas=5", "replicas"),
         ("evacuation.enable=true", "enable"),
         ("replicaCount=three", "replicaCount"),
+        ("updateStrategy=Recreate", "updateStrategy"),
         ("service.externalTrafficPolicy=local", "externalTrafficPolicy"),
         ("ingress.enabled=true", "ingress.host"),
     ],
@@ -164,9 +179,10 @@ class Pods:
     def __init__(self, tmp_path, node, count, values):
         objects = render(tmp_path, "--kube-version", "1.35.0", "--set", values)
         (self.container,) = objects["StatefulSet", "skein"]["spec"]["template"]["spec"]["containers"]
-        config = objects["ConfigMap", "skein"]["data"]["skein.conf"]
+        config = config_of(objects)
         self.port = free_port()
-        self.all = [node(config, self.variables(number, f"127.0.0.{number + 1}")) for number in range(count)]
+        self.addresses = {number: f"127.0.0.{number + 1}" for number in range(count)}
+        self.all = [node(config, self.variables(number, address)) for number, address in self.addresses.items()]
         start_all(self.all)
         wait_until_settled(self.all)
         add_alice(self.all[0])
@@ -174,18 +190,21 @@ class Pods:
         self.sessions = [store_session(self.all[0], f"absent-{number}", ("a", 1), **ALICE) for number in range(6)]
 
     def variables(self, number, address):
+        """The seeds are what the name of the headless Service resolves to: the current address of each pod."""
+        self.addresses[number] = address
         fields = {"metadata.name": f"skein-{number}", "status.podIP": address, ZONE: f"zone-{number % 2}"}
         references = [each for each in self.container["env"] if "valueFrom" in each]
         return {each["name"]: fields[each["valueFrom"]["fieldRef"]["fieldPath"]] for each in references} | {
             "SKEIN__CLUSTER__BIND": f"{address}:{self.port}",
-            "SKEIN__CLUSTER__SEEDS": json.dumps([f"127.0.0.{last}:{self.port}" for last in (1, 2, 3, 11, 12)]),
+            "SKEIN__CLUSTER__SEEDS": json.dumps([f"{each}:{self.port}" for each in self.addresses.values()]),
         }
 
     def run_hook(self, pod):
         hook = self.container["lifecycle"]["preStop"]["exec"]["command"][1:]
-        arguments = [word.replace("/etc/skein/skein.conf", str(pod.config_file())) for word in hook]
-        environment = os.environ | pod.environment
-        return subprocess.run([binary(), *arguments], env=environment, check=False, capture_output=True, text=True)
+        # Only the chart's own variables: the others stand in for the pod's file, which the hook must not need.
+        names = {each["name"] for each in self.container["env"]}
+        environment = os.environ | {name: value for name, value in pod.environment.items() if name in names}
+        return subprocess.run([binary(), *hook], env=environment, check=False, capture_output=True, text=True)
 
     def scale_down(self, count):
         """Ends the surplus pods together, as the policy `Parallel` does. Returns the errors of their hooks."""

@@ -38,15 +38,17 @@ class Kubernetes:
         self.config.write_text(json.dumps(config))
         self.config.chmod(0o600)
 
-    def request(self, path, body=None):
+    def request(self, path, body=None, method=None):
         with requests.Session() as session:
             session.trust_env = False
             session.headers["Authorization"] = f"Bearer {self.token}"
-            method = "GET" if body is None else "POST"
+            method = method or ("GET" if body is None else "POST")
+            if method == "PATCH":
+                session.headers["Content-Type"] = "application/merge-patch+json"
             return session.request(method, self.url + path, json=body, verify=self.authority, timeout=30)
 
-    def call(self, path, body=None):
-        response = self.request(path, body)
+    def call(self, path, body=None, method=None):
+        response = self.request(path, body, method)
         assert response.ok, response.text
         return response.json()
 
@@ -88,6 +90,28 @@ class Release:
             return len(pods) == count and pods
 
         return until(scheduled, "the pods are scheduled", START_S, 0.5)
+
+    def set_ready(self, *states):
+        """Reports for each pod whether it is ready, as a kubelet does."""
+        self.scheduled_pods(len(states))
+        for number, is_ready in enumerate(states):
+            condition = {"type": "Ready", "status": str(is_ready), "lastTransitionTime": "2020-01-01T00:00:00Z"}
+            status = {"status": {"phase": "Running", "conditions": [condition]}}
+            self.kubernetes.call(f"/api/v1/namespaces/{self.namespace}/pods/skein-{number}/status", status, "PATCH")
+
+    def stopping(self):
+        pods = [pod["metadata"] for pod in self.read("api/v1", "pods")["items"]]
+        return [pod["name"] for pod in pods if "deletionTimestamp" in pod]
+
+    def replace(self, name):
+        """Deletes a pod at once, and waits for its successor."""
+        path = f"/api/v1/namespaces/{self.namespace}/pods/{name}"
+        self.kubernetes.call(f"{path}?gracePeriodSeconds=0", method="DELETE")
+        until(lambda: self.kubernetes.request(path).ok, "the pod is created again", START_S, 0.2)
+
+    def config_of(self, name):
+        (volume,) = [each for each in self.read("api/v1", f"pods/{name}")["spec"]["volumes"] if "configMap" in each]
+        return self.read("api/v1", f"configmaps/{volume['configMap']['name']}")["data"]["skein.conf"]
 
     def identities(self):
         """What an upgrade must not replace."""
@@ -155,7 +179,7 @@ def add_machines(kubernetes):
         labels = {"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": zone}
         status = {"capacity": {"cpu": "64", "memory": "256Gi", "pods": "100"}}
         kubernetes.call("/api/v1/nodes", {"metadata": {"name": name, "labels": labels}, "status": status})
-    for number in range(30):
+    for number in range(60):
         volume = {"capacity": {"storage": "10Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/unused"}}
         kubernetes.call("/api/v1/persistentvolumes", {"metadata": {"name": f"volume-{number}"}, "spec": volume})
 
@@ -196,10 +220,11 @@ def test_the_default_pods_are_admitted_and_spread_over_the_zones(release):
 def test_an_installation_of_the_previous_release_is_upgraded_in_place(release, previous_chart, option):
     release.helm("install", previous_chart, "--set", "image.repository=registry.example.org/skein")
     release.scheduled_pods(3)
-    identities, before = release.identities(), release.stateful_set()
+    identities, before, config = release.identities(), release.stateful_set(), release.config_of("skein-0")
     release.helm("upgrade", CHART, option, "--set", "commonLabels.team=iot,podLabels.tier=edge")
     after = release.stateful_set()
     assert release.identities() == identities
+    assert release.config_of("skein-0") == config
     assert after["spec"]["template"]["metadata"]["labels"].items() >= {"team": "iot", "tier": "edge"}.items()
     assert rack_field(after) == rack_field(before)
     assert pod_of(after)["securityContext"] == pod_of(before)["securityContext"]
@@ -221,6 +246,55 @@ def test_pods_without_the_hook_are_not_scaled_down_together(release):
     refusal = release.helm("upgrade", CHART, "--set", "replicaCount=1", code=1)
     assert "upgrade with replicaCount=3 first" in refusal
     assert release.stateful_set()["spec"]["replicas"] == 3
+
+
+def test_an_upgrade_stops_no_pod_while_a_lower_one_is_down(release):
+    release.helm("install", CHART)
+    release.set_ready(False, True, True)
+    before = release.stateful_set()["metadata"]["generation"]
+    for change in ("image.tag=next", "replicaCount=2"):
+        assert "pod skein-0 is not ready" in release.helm("upgrade", CHART, "--set", change, code=1)
+    release.helm("upgrade", CHART, "--set", "service.labels.team=iot")
+    assert release.stateful_set()["metadata"]["generation"] == before
+
+    release.helm("upgrade", CHART, "--set", "image.tag=next,updateStrategy=OnDelete")
+    until(lambda: release.stateful_set()["status"]["observedGeneration"] > before, "the change is seen", START_S, 0.2)
+    release.replace("skein-0")
+    assert release.read("api/v1", "pods/skein-0")["spec"]["containers"][0]["image"] == "skein:next"
+    assert "pod skein-0 is not ready" in release.helm("upgrade", CHART, "--set", "image.tag=next", code=1)
+    assert release.stopping() == []
+    release.set_ready(True, True, True)
+    release.helm("upgrade", CHART, "--set", "image.tag=next")
+    assert until(release.stopping, "the rollout begins", START_S, 0.2) == ["skein-2"]
+
+
+def test_pods_are_not_replaced_and_removed_in_one_upgrade(release):
+    release.helm("install", CHART)
+    release.set_ready(True, True, True)
+    refusal = release.helm("upgrade", CHART, "--set", "image.tag=next,replicaCount=2", code=1)
+    assert "upgrade with replicaCount=3 first" in refusal
+    release.helm("upgrade", CHART, "--set", "replicaCount=2")
+
+
+@pytest.mark.parametrize("correction", [("upgrade", CHART, "--reset-values"), ("rollback", "1")], ids=lambda it: it[0])
+def test_a_mistake_in_the_configuration_stops_only_the_highest_pod_and_is_undone(release, correction):
+    release.helm("install", CHART)
+    release.set_ready(True, True, True)
+    valid = release.config_of("skein-0")
+    release.helm("upgrade", CHART, "--set", "config=mqtt.misspelt = 1")
+    assert until(release.stopping, "the rollout begins", START_S, 0.2) == ["skein-2"]
+    release.replace("skein-2")
+    release.replace("skein-0")
+    release.set_ready(True, True, False)
+    assert "misspelt" in release.config_of("skein-2")
+    assert release.config_of("skein-0") == release.config_of("skein-1") == valid
+
+    release.helm(*correction)
+    assert until(release.stopping, "the broken pod stops", START_S, 0.2) == ["skein-2"]
+    release.replace("skein-2")
+    assert release.config_of("skein-2") == valid
+    release.helm("upgrade", CHART, "--reset-values")
+    assert len(release.read("api/v1", "configmaps")["items"]) == 1
 
 
 def test_the_optional_values_are_accepted(release, tmp_path):
