@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use broker_config::value::ListenAddress;
 use broker_config::{Config, Document, Documents};
-use broker_connectors::Plan;
+use broker_connectors::{Plan, Role};
 use broker_control::MemoryAllowance;
 use broker_formats::{JqPool, Registry, SchemaCompiler, SchemaOrigin};
 use broker_plugins::{Extensions, Plugins};
@@ -13,10 +13,10 @@ use serde::Deserialize as _;
 use serde_json::Value;
 use shard_engine::{BufferLevel, RuleOptions, TopicLimits};
 use shard_rules::{Diagnostic, Rule, Variables};
-use tracing::warn;
 
 use crate::dead_letters::Limits;
 use crate::definition::{Action, compile_actions};
+use crate::warnings::RuleWarnings;
 use crate::{RuleDefinition, RuleState, now_ns};
 
 /// A compiled rule with its metrics.
@@ -57,13 +57,16 @@ pub struct Catalog {
     /// The plugins and ExHook servers.
     pub extensions: Arc<Extensions>,
     /// The documents that `plan` was made of.
-    bridges: [BTreeMap<String, Value>; 3],
+    pub(crate) bridges: [BTreeMap<String, Value>; 3],
     /// The documents that `rules` were made of.
     rule_documents: Documents,
     registry: Registry,
     pub(crate) options: RuleOptions,
     /// The limits of each rule's dead-letter queue.
     pub(crate) dead_letter_limits: Limits,
+    pub(crate) warnings: RuleWarnings,
+    /// What its lower limits would delete, as of [`crate::Integration::prepare`].
+    pub(crate) truncations: Vec<String>,
 }
 
 /// The context in which all catalogs of a process are compiled.
@@ -125,6 +128,8 @@ impl Compiler {
                 bytes_max: config.rule_engine.max_dead_letter_bytes.0,
                 age_max: config.rule_engine.dead_letter_ttl.finite().map(|it| it.0),
             },
+            warnings: RuleWarnings::default(),
+            truncations: Vec::new(),
             extensions,
             registry,
         };
@@ -148,6 +153,7 @@ impl Compiler {
             rules.push((id.clone(), rule));
         }
         catalog.rules = rules.into_iter().collect();
+        catalog.warnings = RuleWarnings::of(&catalog, previous);
         Ok(catalog)
     }
 
@@ -246,6 +252,12 @@ impl Catalog {
         Ok(rule)
     }
 
+    /// The IDs of the actions that `other` lacks.
+    pub(crate) fn actions_not_in(&self, other: &Self) -> impl Iterator<Item = &str> {
+        let all = self.plan.actions().map(|(id, _)| id);
+        all.filter(|id| other.plan.written(Role::Action, id).is_none())
+    }
+
     /// The IDs of the rules that `other` lacks.
     pub(crate) fn rules_not_in(&self, other: &Self) -> impl Iterator<Item = &String> {
         let mut others = other.rules.keys().peekable();
@@ -253,23 +265,6 @@ impl Catalog {
             while others.next_if(|it| it < id).is_some() {}
             others.next_if_eq(id).is_none()
         })
-    }
-
-    /// Logs the warnings of the rules that differ from `previous`, except those that `POST /rules` has returned to their author.
-    pub(crate) fn log_warnings(&self, previous: &Self) {
-        for (id, rule) in &self.rules {
-            let is_known = || {
-                previous
-                    .rules
-                    .get(id)
-                    .is_some_and(|it| Arc::ptr_eq(it, rule))
-            };
-            for warning in rule.rule.warnings() {
-                if !is_known() && !rule.definition.metadata.contains_key("created_at") {
-                    warn!(code = "rule_warning", rule = id, %warning, "A rule uses a name that is always undefined");
-                }
-            }
-        }
     }
 
     /// Whether applying it after `previous` would change nothing.

@@ -9,7 +9,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use broker_connectors::{Buffer as _, Depth, Entry, Rejection};
+use broker_connectors::{Buffer as _, BufferPolicy, Depth, Entry, Rejection};
 use shard_engine::limits::PRESSURED_STREAM_BYTES_MAX;
 use shard_engine::{BufferLevel, BufferTarget, Discard, RuleEffects};
 use store_model::{Append, DiskPressure, UnixMillis};
@@ -43,6 +43,27 @@ pub(crate) struct Removals {
 pub(crate) struct Limits {
     pub(crate) bytes_max: u64,
     pub(crate) age_max: Option<Duration>,
+}
+
+impl Limits {
+    /// The bounds of an action's dead-letter queue.
+    pub(crate) const fn of_action(policy: &BufferPolicy) -> Self {
+        Self {
+            bytes_max: policy.max_dead_letter_bytes,
+            age_max: policy.dead_letter_ttl,
+        }
+    }
+
+    /// Whether either bound is lower than that of `other`.
+    pub(crate) fn is_below(self, other: Self) -> bool {
+        let age = |it: Self| it.age_max.unwrap_or(Duration::MAX);
+        self.bytes_max < other.bytes_max || age(self) < age(other)
+    }
+
+    /// Whether a queue of this size must drop its oldest message, which has this age.
+    pub(crate) fn are_exceeded(self, bytes: u64, age: Duration) -> bool {
+        bytes > self.bytes_max || self.age_max.is_some_and(|it| age > it)
+    }
 }
 
 /// The dead-letter queue of one action or rule on this node.
@@ -125,10 +146,7 @@ impl DeadLetters {
             catalog.rules.get(id).map(|_| catalog.dead_letter_limits)?
         } else {
             let (_, policy) = catalog.plan.actions().find(|(name, _)| *name == owner)?;
-            Limits {
-                bytes_max: policy.max_dead_letter_bytes,
-                age_max: policy.dead_letter_ttl,
-            }
+            Limits::of_action(&policy)
         };
         Some(Self {
             shared: Arc::clone(shared),
@@ -285,7 +303,7 @@ impl DeadLetters {
         }
         let is_due = |entry: &Entry, _, bytes| {
             let age = Duration::from_millis(now.saturating_sub(entry.created_ms));
-            bytes > limits.bytes_max || limits.age_max.is_some_and(|it| age > it)
+            limits.are_exceeded(bytes, age)
         };
         // The store reports its own failure, and the next check tries again.
         if let Ok(count @ 1..) = self.remove_while(Discard::DeadLetterLimit, is_due).await {
@@ -398,7 +416,7 @@ pub(crate) async fn enforce_bounds(shared: Arc<Shared>) {
     }
 }
 
-fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     now_ns().cast_unsigned() / 1_000_000
 }
 

@@ -1,5 +1,6 @@
 //! Applies a catalog to the shards, the workers and the bridges.
 
+mod discards;
 mod removed;
 mod rule_sets;
 
@@ -151,7 +152,7 @@ impl Integration {
         tokio::spawn(placement::follow(Arc::clone(shared), broker));
         tokio::spawn(reports::follow_registrations(self.clone()));
         shared.update_rule_sets();
-        self.catalog().log_warnings(&Catalog::default());
+        self.catalog().log_warnings(None);
         shared.run(&self.catalog(), &Catalog::default()).await;
         // Check every rule: one that no longer calls jq may still have buffered inputs.
         let (catalog, buffers) = (self.catalog(), Arc::clone(&shared.buffers));
@@ -178,15 +179,17 @@ impl Integration {
     ) -> Result<Catalog, String> {
         self.plugins().fetch_missing(config).await?;
         let (shared, config) = (Arc::clone(&self.0), config.clone());
-        blocking(move || {
+        let compiled = blocking(move || {
             shared.compiler.compile(
                 &config,
                 &shared.catalog(),
                 SchemaOrigin::Change,
                 allowance.as_ref(),
             )
-        })
-        .await
+        });
+        let mut catalog = compiled.await?;
+        catalog.truncations = self.0.truncations(&catalog).await;
+        Ok(catalog)
     }
 
     /// Compiles the document of a schema while other changes go on. Keep the result until the change that adds the schema is
@@ -224,7 +227,7 @@ impl Integration {
             return Vec::new();
         }
         let warnings = self.removal_warnings(&catalog, is_explicit);
-        catalog.log_warnings(&previous);
+        catalog.log_warnings(Some(&previous));
         let catalog = Arc::new(catalog);
         let applying = shared.applying.lock().await;
         shared.catalog.send_replace(Arc::clone(&catalog));

@@ -31,6 +31,7 @@ mod placement;
 mod replay;
 mod reports;
 mod system;
+mod warnings;
 mod worker;
 
 use system::{blocking, lock, now_ns, seed};

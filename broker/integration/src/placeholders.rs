@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 use shard_rules::{Output, RepublishSettings, Rule};
 
 use crate::definition::{Action, compile_actions};
+use crate::warnings::unselected_warning;
 use crate::{Catalog, ManagedRule, TestError};
 
 /// Settings for which a missing field has a meaning: the default value, or no property.
@@ -32,6 +33,14 @@ pub struct ActionPreview {
     pub row: Option<String>,
 }
 
+impl ActionPreview {
+    /// The warning about [`Self::unselected`], if there are any.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        unselected_warning(&self.action, &self.unselected)
+    }
+}
+
 /// The templates of one action, each with the name of its setting.
 struct Templates {
     action: String,
@@ -40,7 +49,7 @@ struct Templates {
 
 impl Catalog {
     /// Each action of `rule` with the fields that it reads and the rule never selects.
-    pub fn unselected_fields(
+    pub(crate) fn unselected_fields(
         &self,
         rule: &ManagedRule,
     ) -> impl Iterator<Item = (String, BTreeSet<String>)> {
@@ -95,7 +104,7 @@ impl Catalog {
     }
 
     /// The settings of the action `id` that can have placeholders, without secrets.
-    fn bridge_settings(&self, id: &str) -> Result<Value, String> {
+    pub(crate) fn bridge_settings(&self, id: &str) -> Result<Value, String> {
         let written = self
             .plan
             .written(Role::Action, id)

@@ -33,7 +33,7 @@ use acl::{acl_cache_excludes, are_disabled, expand_zones, read_rules, sources};
 pub(crate) use backends::trust;
 use backends::{BackendBuilder, Database};
 pub(crate) use bootstrap::bootstrap_users;
-pub(crate) use check::problems;
+pub(crate) use check::{problems, unbound_client_ids};
 pub(crate) use compare::is_equivalent;
 pub(crate) use digests::digests;
 

@@ -2,15 +2,15 @@
 
 use std::path::Path;
 
-use broker_access::Anonymous;
 use broker_config::{Config, Finding, Listener, Override};
 use broker_control::Node;
 use shard_runtime::BoundListener;
 use shard_uring::OpenFiles;
 use tracing::{info, warn};
 
-use crate::access::anonymous;
+use crate::access::unbound_client_ids;
 use crate::cores::Assignment;
+use crate::warnings::Exposure;
 
 /// Logs the version, the configuration file and the CPU assignment.
 pub(crate) fn starting(node: &Node, file: Option<&Path>, cores: &Assignment) {
@@ -73,6 +73,13 @@ pub(crate) fn tenants(config: &Config) {
             to_isolate_them_set = "tenants.isolate = true",
             "Tenants share client IDs: a client of one tenant can take over the connection and session of another"
         );
+    }
+}
+
+/// Warns of an ACL rule that trusts a client ID which no credential proves.
+pub(crate) fn acl(config: &Config) {
+    if let Some(what) = unbound_client_ids(config) {
+        warn!(code = "config_warning", %what, "A setting may not do what is intended");
     }
 }
 
@@ -139,11 +146,8 @@ pub(crate) fn listener(name: &str, bound: &[BoundListener], config: &Config) {
 
 /// Warns about a network listener that has no authentication.
 fn warn_if_unauthenticated(name: &str, listener: &Listener, config: &Config) {
-    let is_authenticated = !config.authentication.is_empty();
-    if listener.config.enable_authn && config.listeners_with_own_chain().any(|it| it == name) {
-        return;
-    }
-    if !listener.config.enable_authn || anonymous(config) == Anonymous::Anywhere {
+    let exposure = Exposure::of(listener, config);
+    if exposure == Some(Exposure::Unprotected) {
         let may = if config.has_acl() {
             "whatever the ACL allows to all clients"
         } else {
@@ -155,7 +159,7 @@ fn warn_if_unauthenticated(name: &str, listener: &Listener, config: &Config) {
             may,
             "Listener is open to the network without authentication: any client that reaches it can connect"
         );
-    } else if !is_authenticated {
+    } else if exposure == Some(Exposure::WithoutUsers) {
         warn!(
             code = "listener_without_users",
             name,

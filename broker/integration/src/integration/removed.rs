@@ -24,8 +24,7 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The names of the buffers that `previous` has and `next` lacks.
 pub(super) fn buffers(previous: &Catalog, next: &Catalog) -> Vec<String> {
-    let actions = previous.plan.actions().map(|(name, _)| name);
-    let actions = actions.filter(|name| next.plan.actions().all(|(other, _)| other != *name));
+    let actions = previous.actions_not_in(next);
     let rules = previous.rules_not_in(next);
     actions
         .flat_map(|name| [name.to_owned(), buffer_name(name)])

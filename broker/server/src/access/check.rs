@@ -11,7 +11,6 @@ use super::{attributes, bootstrap, link, load, read_bans, read_rules, sources};
 /// All errors that would prevent a start, not only the first.
 pub(crate) fn problems(config: &Config, warnings: &mut Vec<String>) -> Vec<anyhow::Error> {
     let mut problems = Vec::from_iter(bootstrap::check(config, warnings).err());
-    warnings.extend(unbound_client_ids(config));
     let Err(first) = load(config, &DynamicAccess::default(), None) else {
         return problems;
     };
@@ -35,7 +34,7 @@ pub(crate) fn problems(config: &Config, warnings: &mut Vec<String>) -> Vec<anyho
 }
 
 /// Warns of the first ACL rule that trusts the client ID, if clients can prove only a user name.
-fn unbound_client_ids(config: &Config) -> Option<String> {
+pub(crate) fn unbound_client_ids(config: &Config) -> Option<String> {
     let by_password = config.authenticators().any(|(_, entry)| {
         entry.enable
             && matches!(entry.mechanism, Mechanism::PasswordBased | Mechanism::Scram)

@@ -634,6 +634,7 @@ def test_all_members_of_an_object_become_fields(database, start):
     members = {"a b,c=d": 1.5, "text": '"\nm v=1', "on": True, "none": None, "list": [1], "temp": 99, "site": "x"}
     syntax = "readings ${note},temp=${temp},site=${unset} ${temp}"
     bridge = database.bridge(start, action={"parameters.write_syntax": syntax})
+    bridge.broker.expect_log("rule_warning.*`unset`")
     bridge.publish(range(4), [members, json.dumps(members), "v=1", {"a\nb": 1}])
     bridge.finishes(2, failed=2)
     stored = {"a b,c=d": 1.5, "text": '"\nm v=1', "on": True, "list": "[1]"}

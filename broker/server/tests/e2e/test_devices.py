@@ -183,7 +183,9 @@ def test_a_deleted_user_is_disconnected_on_request(start, key):
     authenticator = {"backend": "built_in_database", "user_id_type": key}
     broker = start({"authentication": [authenticator], "authorization.sources": [rule], "node.shards": 2})
     checked = broker.cli("config", "check", str(broker.config_file()))
-    assert ("by taking its client ID" in checked.stdout + checked.stderr) == (key == "username")
+    broker.expect_log("config_warning.*by taking its client ID")
+    for output in (checked.stdout, broker.log()):
+        assert ("by taking its client ID" in output) == (key == "username")
     device, login = broker.client(**enrol(broker, "m")[0]), ordinary_user(broker, "ann")
     if key == "username":
         clients = [broker.client(f"c{number}", **login) for number in range(120)]

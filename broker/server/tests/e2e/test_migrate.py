@@ -117,7 +117,8 @@ def test_skein_decides_like_mosquitto(mosquitto, start):
     assert expected[1, "bob", "b/1"] and not expected[1, "bob", "b/secret"] and not expected[3, "anonymous"]
     ports = [free_port() for _ in mosquitto.ports]
     mosquitto.write("copy.conf", mosquitto.configuration(ports))
-    start(text=migrated(mosquitto.folder, "mosquitto", "copy.conf"))
+    broker = start(text=migrated(mosquitto.folder, "mosquitto", "copy.conf"))
+    broker.expect_log("config_warning.*by taking its client ID")
     assert decisions(ports) == expected
     assert deliveries(ports) == deliveries(mosquitto.ports) == [0, 0, "b/1"]
 

@@ -152,6 +152,7 @@ def test_the_client_and_its_acl_see_its_own_id(isolated, tmp_path):
     # The mount point of a configuration from before isolation is not applied twice.
     mounted = {"listeners.tcp.default.mountpoint": "tenants/${client_attrs.tenant}/"}
     broker = isolated(acl(tmp_path, "allow all publish own/${clientid}\n") | automatic | mounted)
+    broker.expect_log("config_warning.*by taking its client ID")
     client = broker.client("", **of("acme"), **kept())
     assigned = client.connack.get("assigned_client_id")
     assert api(broker, "GET", f"/clients/tenant:acme:{assigned}")[1]["mountpoint"] == "tenants/acme/"
@@ -177,6 +178,7 @@ def test_scram_and_reauthentication_keep_the_tenant(isolated, tmp_path):
 
     (tmp_path / "users").write_bytes(b"".join(map(hashed, TENANTS)))
     broker, method = isolated(acl(tmp_path, "allow all publish own/${clientid}\n")), "SCRAM-SHA-256"
+    broker.expect_log("config_warning.*by taking its client ID")
     clients = [broker.dial() for _ in TENANTS]
     for client, tenant in zip(clients, TENANTS, strict=True):
         assert test_scram.connect(client, method, f"{tenant}-1").code == 0

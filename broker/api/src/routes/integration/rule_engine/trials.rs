@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use shard_rules::EventKind;
 use utoipa::ToSchema;
 
-use super::{find, unselected_warning};
+use super::find;
 use crate::request::{Audited, Body, ErrorCode, PathParams, Problem};
 
 /// Maximum duration of a dry run.
@@ -107,7 +107,7 @@ impl From<ActionPreview> for RenderedAction {
     fn from(preview: ActionPreview) -> Self {
         let value = |(placeholder, value)| PlaceholderValue { placeholder, value };
         Self {
-            warning: unselected_warning(&preview.action, &preview.unselected),
+            warning: preview.warning(),
             action: preview.action,
             values: preview.values.into_iter().map(value).collect(),
             row: preview.row,
