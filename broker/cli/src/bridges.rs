@@ -49,10 +49,18 @@ fn run(
             let all = Broker::of(arguments, environment)?.read(&base)?;
             return Ok(list(&all, arguments.json, out)?);
         }
-        C::Create(it) | C::Probe(it) | C::Update(it) => &it.target,
-        C::Delete(it) | C::Disable(it) | C::Enable(it) | C::Metrics(it) | C::Show(it) => it,
+        C::Create(it) | C::Probe(it) | C::Update { settings: it, .. } => &it.target,
+        C::Delete { target: it, .. }
+        | C::Disable(it)
+        | C::Enable(it)
+        | C::Metrics(it)
+        | C::Show(it) => it,
     };
-    let broker = Broker::of(&target.broker, environment)?;
+    let is_confirmed = matches!(
+        command,
+        C::Delete { yes: true, .. } | C::Update { yes: true, .. }
+    );
+    let broker = Broker::of(&target.broker, environment)?.confirmed(is_confirmed);
     let one = format!("{base}/{}", encoded(&target.id));
     let (method, path, body, done) = match command {
         C::List(_) | C::Show(_) => return Ok(writeln!(out, "{:#}", broker.read(&one)?)?),
@@ -71,8 +79,8 @@ fn run(
             settings(file)?,
             "Connected to",
         ),
-        C::Update(file) => ("PUT", one, settings(file)?, "Updated"),
-        C::Delete(_) => ("DELETE", one, String::new(), "Deleted"),
+        C::Update { settings: file, .. } => ("PUT", one, settings(file)?, "Updated"),
+        C::Delete { .. } => ("DELETE", one, String::new(), "Deleted"),
         C::Disable(_) => (
             "PUT",
             format!("{one}/enable/false"),

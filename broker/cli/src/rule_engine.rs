@@ -27,9 +27,11 @@ pub fn rule_engine(
     let done = match command {
         C::Add(rule) => connect(&rule.broker).and_then(|it| add(&it, rule, out)),
         C::DeadLetters(command) => dead_letters::run("rules", command, environment.clone(), out),
-        C::Delete { id, broker } => {
-            connect(broker).and_then(|it| it.request("DELETE", &path(id), "").map(drop))
-        }
+        C::Delete { id, yes, broker } => connect(broker).and_then(|it| {
+            it.confirmed(*yes)
+                .request("DELETE", &path(id), "")
+                .map(drop)
+        }),
         C::List(broker) => connect(broker).and_then(|it| list(&it, broker.json, out)),
         C::Show { id, broker } => {
             connect(broker).and_then(|it| show(&it, &path(id), broker.json, out))

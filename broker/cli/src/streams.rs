@@ -27,12 +27,13 @@ pub fn streams(
 ) -> io::Result<Outcome> {
     let run = Run {
         kind: "stream",
+        is_confirmed: matches!(command, StreamsCommand::Set { yes: true, .. }),
         environment: environment.into_iter().collect(),
         out,
     };
     let done = match command {
         StreamsCommand::Add(stream) => run.declare(&stream.target, &body(stream), true),
-        StreamsCommand::Set(stream) => run.declare(&stream.target, &body(stream), false),
+        StreamsCommand::Set { stream, .. } => run.declare(&stream.target, &body(stream), false),
         StreamsCommand::Replay { range, rule } => run.replay(range, rule),
         StreamsCommand::Shared(command) => run.shared(command),
     };
@@ -52,11 +53,12 @@ pub fn queues(
 ) -> io::Result<Outcome> {
     let run = Run {
         kind: "queue",
+        is_confirmed: matches!(command, QueuesCommand::Set { yes: true, .. }),
         environment: environment.into_iter().collect(),
         out,
     };
     let done = match command {
-        QueuesCommand::Add(queue) | QueuesCommand::Set(queue) => {
+        QueuesCommand::Add(queue) | QueuesCommand::Set { queue, .. } => {
             let mut body = body(&queue.stream);
             body["max_deliveries"] = json!(queue.max_deliveries);
             body["dead_letter_topic"] = json!(queue.dead_letter_topic);
@@ -96,6 +98,8 @@ fn body(stream: &StreamSettings) -> Value {
 struct Run<'a> {
     /// `stream` or `queue`.
     kind: &'static str,
+    /// Whether lower limits may delete stored messages.
+    is_confirmed: bool,
     environment: Vec<(String, String)>,
     out: &'a mut dyn Write,
 }
@@ -112,7 +116,9 @@ impl Run<'_> {
         let reply = if is_new {
             broker.request("POST", &format!("/api/v5/{kind}s"), &body.to_string())?
         } else {
-            broker.request("PUT", &path, &body.to_string())?
+            broker
+                .confirmed(self.is_confirmed)
+                .request("PUT", &path, &body.to_string())?
         };
         if target.broker.json {
             return Ok(writeln!(self.out, "{reply}")?);
@@ -129,9 +135,12 @@ impl Run<'_> {
     /// Runs a subcommand that streams and queues have in common.
     fn shared(self, command: &StreamCommand) -> Result<(), CliError> {
         match command {
-            StreamCommand::Delete(target) => {
+            StreamCommand::Delete { target, yes } => {
                 let (broker, path) = self.locate(target)?;
-                broker.request("DELETE", &path, "").map(drop)
+                broker
+                    .confirmed(*yes)
+                    .request("DELETE", &path, "")
+                    .map(drop)
             }
             StreamCommand::List(arguments) => {
                 let broker = Broker::of(arguments, self.environment.clone())?;

@@ -118,7 +118,7 @@ fn has_own_stream(broker: &BrokerHandle, integration: &Integration) -> bool {
 
 /// Without a store, the demo has no stream.
 fn has_store(broker: &BrokerHandle) -> bool {
-    !broker.is_set_to("store.enabled", "false")
+    broker.started_config().store.enabled
 }
 
 /// Whether a stream with the demo's name is no longer declared, but still has its messages.
@@ -195,7 +195,7 @@ pub(crate) async fn start_demo(
 ) -> Result<Json<DemoStatus>, Problem> {
     let (broker, integration) = (&documents.context.broker, &documents.integration);
     local_client::connector(broker)?;
-    if broker.is_set_to("tenants.isolate", "true") {
+    if broker.isolates_tenants() {
         let message = "the demo needs a broker without `tenants.isolate`, because its devices belong to no tenant";
         return Err(Problem::bad_request(message));
     }
@@ -218,9 +218,11 @@ declare!(remove_demo: access = Administrator, scope = System, cluster = Local);
 /// Remove the demo: its devices, its rules, and its stream with the messages
 #[utoipa::path(delete, path = "/demo", tag = "Demo", responses((status = 204, description = "Removed, or not installed")))]
 pub(crate) async fn remove_demo(
-    documents: Documents,
+    mut documents: Documents,
     Extension(fleet): Extension<Fleet>,
 ) -> Result<StatusCode, Problem> {
+    // Its messages are simulated.
+    documents.context.is_confirmed = true;
     let _editing = documents.integration.edit().await;
     fleet.stop();
     let (context, integration) = (&documents.context, &documents.integration);

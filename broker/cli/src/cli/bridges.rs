@@ -67,7 +67,14 @@ pub enum BridgeCommand {
     /// Create one from a JSON file
     Create(BridgeFile),
     /// Delete one; an action's buffer and dead letters are deleted with it
-    Delete(BridgeId),
+    Delete {
+        /// Which one.
+        #[command(flatten)]
+        target: BridgeId,
+        /// Confirm the deletion of an action's waiting messages and dead letters
+        #[arg(long)]
+        yes: bool,
+    },
     /// Stop one, and keep its settings and its buffer
     Disable(BridgeId),
     /// Start one that is disabled
@@ -81,7 +88,14 @@ pub enum BridgeCommand {
     /// Show the settings and the status of one as JSON
     Show(BridgeId),
     /// Replace the settings of one with those in a JSON file
-    Update(BridgeFile),
+    Update {
+        /// Which one, and its settings.
+        #[command(flatten)]
+        settings: BridgeFile,
+        /// Confirm lower limits that delete stored messages
+        #[arg(long)]
+        yes: bool,
+    },
 }
 
 /// A connector, an action or a source.

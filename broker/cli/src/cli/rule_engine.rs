@@ -16,6 +16,9 @@ pub enum RuleEngineCommand {
     Delete {
         /// The rule's ID
         id: String,
+        /// Confirm the deletion of its waiting inputs and dead letters
+        #[arg(long)]
+        yes: bool,
         /// The target broker.
         #[command(flatten)]
         broker: BrokerArguments,

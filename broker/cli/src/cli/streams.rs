@@ -10,7 +10,14 @@ pub enum StreamsCommand {
     /// Declare a stream
     Add(StreamSettings),
     /// Change the limits of a stream
-    Set(StreamSettings),
+    Set {
+        /// Which stream, and its settings.
+        #[command(flatten)]
+        stream: StreamSettings,
+        /// Confirm lower limits that delete stored messages
+        #[arg(long)]
+        yes: bool,
+    },
     /// Run a rule on the stored messages
     Replay {
         /// Which messages.
@@ -31,7 +38,14 @@ pub enum QueuesCommand {
     /// Declare a queue
     Add(QueueSettings),
     /// Change the limits and delivery settings of a queue
-    Set(QueueSettings),
+    Set {
+        /// Which queue, and its settings.
+        #[command(flatten)]
+        queue: QueueSettings,
+        /// Confirm lower limits that delete stored messages
+        #[arg(long)]
+        yes: bool,
+    },
     /// Manage the messages that have reached the delivery limit
     #[command(subcommand)]
     DeadLetters(QueueDeadLettersCommand),
@@ -62,7 +76,14 @@ pub enum QueueDeadLettersCommand {
 #[derive(Debug, Subcommand)]
 pub enum StreamCommand {
     /// Delete the declaration and all messages
-    Delete(StreamName),
+    Delete {
+        /// Which one.
+        #[command(flatten)]
+        target: StreamName,
+        /// Confirm the deletion of its messages
+        #[arg(long)]
+        yes: bool,
+    },
     /// List all, with their depth and lag
     List(BrokerArguments),
     /// Delete all messages

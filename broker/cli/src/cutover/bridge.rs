@@ -77,7 +77,7 @@ impl Bridge {
             // The session of an abandoned cutover would deliver old messages.
             self.end_sessions(listener)?;
         }
-        self.configure(self.settings(listener))?;
+        Self::configure(&self.skein, self.settings(listener))?;
         if wait(|| Ok(self.faults()?.is_empty()))? {
             return Ok(());
         }
@@ -91,7 +91,11 @@ impl Bridge {
         if !self.exists {
             return Ok(());
         }
-        self.configure([const { Value::Null }; 5])
+        // The old broker has no clients left for what is still in the buffer.
+        Self::configure(
+            &self.skein.clone().confirmed(true),
+            [const { Value::Null }; 5],
+        )
     }
 
     /// Reports a bridge that is down or has lost messages.
@@ -201,9 +205,9 @@ impl Bridge {
             .try_for_each(|node| listener.end_session(&client_id(node)))
     }
 
-    fn configure(&self, values: [Value; 5]) -> Result<(), CliError> {
+    fn configure(skein: &Broker, values: [Value; 5]) -> Result<(), CliError> {
         let change: Map<_, _> = KEYS.map(str::to_owned).into_iter().zip(values).collect();
-        self.skein
+        skein
             .request("PUT", "/api/v5/configs", &json!(change).to_string())
             .map(drop)
     }

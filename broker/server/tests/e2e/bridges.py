@@ -10,6 +10,8 @@ from broker import Broker, until
 QUICK = {"health_check_interval": "200ms"}
 # Confirms a change that ends authentication or the ACL.
 OPEN_ACCESS = {"Skein-Confirm": "open-access"}
+# The same header confirms a change that deletes stored messages.
+CONFIRMED = OPEN_ACCESS
 
 
 def exchange(broker: Broker, method: str, path: str, body=None, headers=None):

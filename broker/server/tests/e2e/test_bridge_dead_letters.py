@@ -7,8 +7,9 @@ import shutil
 import pytest
 
 import test_bridge_http
-from bridges import QUICK, action, alarms, await_metrics, await_status, call, connector, ok, rule
+from bridges import CONFIRMED, QUICK, action, alarms, await_metrics, await_status, call, connector, ok, rule
 from broker import until
+from restores import restore
 from test_api import api, run
 from test_bridge_http import ACTION, SELECT, bridge
 from test_persistence import again
@@ -172,7 +173,7 @@ def test_what_no_fallback_action_takes_is_kept_until_the_action_is_deleted(broke
         assert call(broker, method, path)[0] == status
     assert payloads(broker) == ["x"]
     ok(broker, "DELETE", "/rules/r")
-    ok(broker, "DELETE", ACTION)
+    ok(broker, "DELETE", ACTION, None, CONFIRMED)
     action(broker, "http", {})
     assert payloads(broker) == []
 
@@ -244,8 +245,7 @@ def test_a_backup_has_the_queue_and_the_command_line_manages_it(start, target):
     broker = start()
     broker.expect_log("action_failed")
     shutil.copytree(source.folder / "data/archives", broker.folder / "data/archives")
-    run(broker, "data", "backup", "restore", name)
-    again(broker, False)
+    restore(broker, name, reason="lost-site")
     run(broker, "data", "confirm")
     until(lambda: "broker_ready" in broker.log().partition("copy_confirmed")[2], "the copy restarts", 60, 0.1)
 

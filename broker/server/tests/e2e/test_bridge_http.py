@@ -266,6 +266,7 @@ def test_the_api_hides_and_keeps_secrets_and_refuses_bad_requests(broker, target
     ok(broker, "PUT", "/connectors/http:c/enable/true")
     target.bodies(1)
     assert target.accepted[0].headers["authorization"] == "s3cret"
+    await_metrics(broker, ACTION, {"success": 1, "queuing": 0, "inflight": 0})
     for path in ("/rules/r", ACTION, "/connectors/http:c"):
         ok(broker, "DELETE", path)
         assert call(broker, "GET", path)[0] == 404

@@ -70,7 +70,7 @@ def test_a_rollback_stops_the_demo_and_its_stream_can_be_deleted(broker):
     assert_no_demo(broker)
     for method in ("POST", "DELETE"):
         assert "skein streams delete demo_readings" in api(broker, method, "/demo")[1]["message"]
-    run(broker, "streams", "delete", "demo_readings")
+    run(broker, "streams", "delete", "demo_readings", "--yes")
     run(broker, "demo", "--remove")
 
 

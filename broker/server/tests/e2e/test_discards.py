@@ -5,8 +5,9 @@ import re
 import pytest
 
 import test_bridge_http
-from bridges import await_metrics, ok
+from bridges import CONFIRMED, await_metrics, ok
 from broker import Broker, until
+from restores import restore
 from streams import declare, fill
 from test_api import run
 from test_bridge_dead_letters import LETTERS, publish, reject_bad
@@ -46,7 +47,7 @@ def test_the_limit_of_a_queue_raises_the_alarm_and_a_purge_does_not(broker):
     await_discards(broker, purged=(4, ["jobs"]), queue_limit=(15, ["jobs"]))
     wait_for_alarm(broker, "messages_dropped")
     await_log(broker, "WARN.*messages_lost.*queue_limit.*jobs")
-    ok(broker, "DELETE", "/queue/jobs")
+    ok(broker, "DELETE", "/queue/jobs", None, CONFIRMED)
     await_discards(broker, purged=(4, ["jobs"]), queue_limit=(15, ["jobs"]), deleted=(10, ["jobs"]))
 
 
@@ -65,7 +66,7 @@ def test_a_full_buffer_and_its_removal_account_for_all_messages(broker, target):
     ok(broker, "PUT", "/connectors/http:c/enable/false")
     publish(broker, *["x" * 5000] * 10)
     ok(broker, "DELETE", "/rules/r")
-    ok(broker, "DELETE", ACTION)
+    ok(broker, "DELETE", ACTION, None, CONFIRMED)
     await_discards(broker, buffer_full=(9, ["http:a"]), deleted=(1, ["http:a"]))
 
 
@@ -93,12 +94,11 @@ def test_a_restore_counts_the_queued_messages_that_the_archive_lacks_once(broker
     fill(broker, 3)
     name = ok(broker, "POST", "/data/export")["filename"]
     fill(broker, 5)
-    ok(broker, "POST", "/data/import", {"filename": name})
-    for expected in ({"restored": (5, [])}, {}):
-        assert broker.terminate() == 0
-        broker.start()
-        await_discards(broker, **expected)
-        await_log(broker, "WARN.*messages_lost.*restored")
+    restore(broker, name)
+    await_discards(broker, restored=(5, []))
+    await_log(broker, "WARN.*messages_lost.*restored")
+    assert broker.terminate() == 0
+    await_discards(broker.start())
 
 
 def test_a_shutdown_logs_the_discards_that_are_not_in_the_log_yet(broker):

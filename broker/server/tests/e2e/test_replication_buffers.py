@@ -3,7 +3,7 @@
 import pytest
 
 import test_bridge_http
-from bridges import action, await_metrics, connector, ok, rule
+from bridges import CONFIRMED, action, await_metrics, call, connector, ok, rule
 from broker import HOST, free_port, until
 from replicated import client_led_by, connect, form, lose
 from test_api import run
@@ -138,7 +138,10 @@ def test_a_full_share_refuses_on_other_nodes_and_a_deleted_action_leaves_nothing
     assert share(nodes[0], "queuing") == 0 and share(nodes[2], "queuing_bytes") >= 8000
 
     ok(nodes[0], "DELETE", "/rules/r")
-    ok(nodes[0], "DELETE", ACTION)
+    # Only another node has the messages.
+    status, refusal = call(nodes[0], "DELETE", ACTION)
+    assert status == 409 and "action http:a is deleted with" in refusal["message"]
+    ok(nodes[0], "DELETE", ACTION, None, CONFIRMED)
     assert [it["reason"] for it in ok(nodes[0], "GET", "/drops")["discarded"]] == ["deleted"]
     action(nodes[0], "http", {"body": "${payload}"}, options={"max_buffer_bytes": "8KB"})
     rule(nodes[0], SELECT, "http:a")

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from bridges import alarms, await_metrics, call, ok, republish, rule
+from bridges import CONFIRMED, alarms, await_metrics, call, ok, republish, rule
 from broker import until
 from replicated import form, lose
 
@@ -157,7 +157,7 @@ def test_dead_letters_stay_while_the_rule_is_disabled_and_are_deleted_with_it(br
     assert (status, answer["message"], payloads(broker)) == (400, "the rule is disabled", ["{"])
     for path in ("/rules/none", "/actions/rule:r"):
         assert call(broker, "GET", f"{path}/dead_letters")[0] == 404
-    ok(broker, "DELETE", RULE)
+    ok(broker, "DELETE", RULE, None, CONFIRMED)
     rule(broker, FAILING)
     assert payloads(broker) == []
 

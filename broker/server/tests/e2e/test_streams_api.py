@@ -9,8 +9,9 @@ from urllib.error import HTTPError
 import pytest
 
 import wire
-from bridges import action, call, connector, ok, republish, rule
+from bridges import CONFIRMED, action, call, connector, ok, republish, rule
 from broker import until
+from restores import restore
 from streams import await_stats, declare, fill, numbers, stored, subscriber
 from test_api import api, run
 from test_bridge_http import target  # noqa: F401
@@ -53,7 +54,7 @@ def test_one_is_created_changed_read_purged_and_deleted(broker, kind, other):
     again(broker, True)
     await_stats(broker, path, messages=0, bytes=0, next_offset=1200)
     fill(broker, 1)
-    run(broker, f"{kind}s", "delete", "a.b")
+    run(broker, f"{kind}s", "delete", "a.b", "--yes")
     assert call(broker, "GET", path)[0] == 404
     assert declare(broker, kind, "a.b")["stats"]["next_offset"] == 0 and stored(broker, path) == []
 
@@ -113,10 +114,11 @@ def test_the_file_of_the_guide_is_followed_and_reloaded(start):
     broker.expect_log("stream_deletion_pending")
     until(lambda: "stream_deletion_pending:telemetry" in str(ok(broker, "GET", "/alarms")), "the alarm is raised", 30)
     assert stored(broker, "/stream/telemetry") == numbers(3)
-    run(broker, "streams", "set", "telemetry")
+    assert "stream telemetry delete 1 message" in refusal(broker, "PUT", "/stream/telemetry", {})
+    run(broker, "streams", "set", "telemetry", "--yes")
     await_stats(broker, "/stream/telemetry", messages=2, next_offset=3)
     broker.expect_log("config_overridden.*mq.declared.jobs")
-    ok(broker, "DELETE", "/queue/jobs")
+    ok(broker, "DELETE", "/queue/jobs", None, CONFIRMED)
     again(broker, False)
     assert ok(broker, "GET", "/queues")["data"] == []
     broker.text += "streams.declared.telemetry.topic_filter = other\n"
@@ -138,7 +140,9 @@ def test_a_rollback_names_the_messages_that_it_affects_and_can_be_undone(broker)
     broker.expect_log("stream_deletion_pending")
     assert "`s` is recovered" in run(broker, "config", "rollback", "2") and stored(broker) == numbers(5)
     run(broker, "config", "rollback", "0")
-    assert [call(broker, "DELETE", path)[0] for path in ("/queue/s", "/stream/s", "/stream/s")] == [404, 200, 404]
+    assert "stream s is deleted with 5 messages" in refusal(broker, "DELETE", "/stream/s")
+    paths = ("/queue/s", "/stream/s", "/stream/s")
+    assert [call(broker, "DELETE", path, None, CONFIRMED)[0] for path in paths] == [404, 200, 404]
     assert declare(broker, topic_filter="u")["stats"]["next_offset"] == 0
     assert "can't be changed" in broker.cli("config", "rollback", "2", "--config", str(broker.config_file())).stderr
 
@@ -176,8 +180,7 @@ def test_a_backup_holds_declarations_messages_and_positions(broker, start):
     declare(copy, name="own")
     fill(copy, 1)
     shutil.copytree(broker.folder / "data/archives", copy.folder / "data/archives")
-    run(copy, "data", "backup", "restore", name)
-    again(copy, False)
+    restore(copy, name)
     fill(copy, 6, 7)
     assert stored(copy) == subscriber(copy, "$queue/q").payloads(7) == numbers(7)
     assert stored(copy, "/stream/own") == [b"0", b"6"]

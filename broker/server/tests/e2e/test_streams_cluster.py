@@ -6,12 +6,12 @@ import shutil
 import pytest
 
 import wire
-from bridges import call, ok
+from bridges import CONFIRMED, call, ok
 from broker import until
 from replicated import connect, form
+from restores import restore
 from streams import await_stats, declare, fill, numbers, stored, subscriber
 from test_api import run
-from test_persistence import again
 
 pytestmark = [pytest.mark.skein, pytest.mark.storage]
 # Enough that the lost node leads some of them.
@@ -49,7 +49,8 @@ def test_nothing_acknowledged_is_lost_with_a_machine(start, tmp_path, idle):
     for node in (one, other):
         node.expect_log("stream_deletion_pending")
     for name in NAMES:
-        until(lambda name=name: call(one, "DELETE", f"/queue/deleted{name}")[0] != 503, "it is deleted", 60)
+        path = f"/queue/deleted{name}"
+        until(lambda path=path: call(one, "DELETE", path, None, CONFIRMED)[0] != 503, "it is deleted", 60)
     assert publisher.expect(wire.PUBACK, 40).code == 0
     for name in NAMES:
         assert declare(other, "queue", f"deleted{name}")["stats"]["next_offset"] == 0
@@ -63,7 +64,8 @@ def test_nothing_acknowledged_is_lost_with_a_machine(start, tmp_path, idle):
         assert sorted(subscriber(one, f"$queue/q{name}").payloads(291, 40), key=int) == numbers(10, 301)
         await_stats(other, f"/queue/q{name}", messages=0)
     ok(one, "DELETE", "/stream/s0/messages")
-    ok(one, "DELETE", "/stream/s1")
+    assert "stream s1 is deleted with 301 messages" in call(one, "DELETE", "/stream/s1")[1]["message"]
+    ok(one, "DELETE", "/stream/s1", None, CONFIRMED)
     assert [row["stats"]["messages"] for row in ok(other, "GET", "/streams")["data"]] == [0] + [301] * 6
 
 
@@ -101,7 +103,6 @@ def test_the_backup_of_a_node_restores_streams_on_a_single_broker(start, tmp_pat
     name = json.loads(run(source, "data", "backup", "make", "--json"))["filename"]
     target = start()
     shutil.copytree(source.folder / "data/archives", target.folder / "data/archives")
-    run(target, "data", "backup", "restore", name)
-    again(target, False)
+    restore(target, name, reason="drill")
     await_stats(target, messages=300)
     assert stored(target) == subscriber(target, "$queue/q").payloads(300) == numbers(300)

@@ -3,7 +3,7 @@
 import pytest
 
 import wire
-from bridges import call, ok
+from bridges import CONFIRMED, call, ok
 from broker import until
 from streams import await_stats, declare, fill, numbers, shard_count, stored, subscriber, user  # noqa: F401
 from test_access import NOT_AUTHORIZED, Files
@@ -120,7 +120,7 @@ def test_dead_letters_are_listed_replayed_within_the_limit_and_purged(broker):
     worker = subscriber(broker, "$queue/s")
     assert user(refuse(worker))["delivery"] == "1"
     await_stats(broker, QUEUE, stored_dead_letters=1)
-    ok(broker, "DELETE", QUEUE)
+    ok(broker, "DELETE", QUEUE, None, CONFIRMED)
     assert declare(broker, "queue")["stats"]["stored_dead_letters"] == 0
 
 

@@ -9,8 +9,8 @@ use broker_consensus::next_tick;
 use futures_util::future::join_all;
 use jiff::Timestamp;
 use shard_engine::{
-    AdminQuery, AdminReply, STREAM_GRACE_PERIOD, StreamCommand, StreamDefinition, StreamMismatch,
-    StreamQuery, StreamReply, dead_letter_owner,
+    AdminQuery, AdminReply, STREAM_GRACE_PERIOD, StoredStream, StreamCommand, StreamDefinition,
+    StreamMismatch, StreamQuery, StreamReply, dead_letter_name, dead_letter_owner,
 };
 use store_model::UnixMillis;
 use tokio::time::sleep_until;
@@ -54,6 +54,42 @@ impl BrokerHandle {
             warnings.extend(change.warning(name, &reply));
         }
         Ok(warnings)
+    }
+
+    /// The messages that declaring `next` deletes at once: none, because a removed declaration and a lower limit leave them
+    /// for a grace period. Only a [`StreamCommand`] ends that early: see [`Self::stream_losses`].
+    #[expect(
+        clippy::unused_async,
+        reason = "called like the checks that ask a leader"
+    )]
+    pub async fn stream_discards(&self, _next: &[StreamDefinition]) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// One line each for the stored messages and dead letters of `name` that are lost if the limits of `next` apply at once,
+    /// or without `next`, if it is deleted. `None` if a leader does not answer.
+    pub async fn stream_losses(
+        &self,
+        name: &str,
+        is_queue: bool,
+        next: Option<&StreamDefinition>,
+    ) -> Option<Vec<String>> {
+        let kind = if is_queue { "queue" } else { "stream" };
+        let letters = next.and_then(StreamDefinition::dead_letters);
+        let mut parts = vec![(Arc::from(name), next, "message")];
+        parts.extend(is_queue.then(|| (dead_letter_name(name), letters.as_ref(), "dead letter")));
+        let mut lines = Vec::new();
+        for (stored_name, next, noun) in parts {
+            let describe = StreamQuery::Command(StreamCommand::Describe);
+            let reply = self.query_stream(&stored_name, describe).await;
+            if reply == StreamReply::Unavailable {
+                return None;
+            }
+            if let StreamReply::Stored(Some(stored)) = reply {
+                lines.extend(loss(&format!("{kind} {name}"), &stored, next, noun));
+            }
+        }
+        Some(lines)
     }
 
     /// Keeps an alarm raised for each stream on this node that differs from the configuration. Never returns.
@@ -146,6 +182,33 @@ impl Change {
             .is_none()
             .then(|| format!("`{name}` is recovered with its {messages}"))
     }
+}
+
+/// What `stored` loses to the limits of `next`, or without `next` to its deletion.
+fn loss(
+    owner: &str,
+    stored: &StoredStream,
+    next: Option<&StreamDefinition>,
+    noun: &str,
+) -> Option<String> {
+    let counted = |count: u64| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+    let all = counted(stored.messages);
+    let Some(next) = next else {
+        return (stored.messages > 0).then(|| format!("{owner} is deleted with {all}"));
+    };
+    let any_number = StreamDefinition {
+        messages_max: u64::MAX,
+        ..next.clone()
+    };
+    // How many exceed an age or a size is known only after a scan.
+    let excess = if stored.is_truncated_by(&any_number, wall_time()) {
+        format!("up to {all}")
+    } else if stored.is_truncated_by(next, wall_time()) {
+        counted(stored.messages.saturating_sub(next.messages_max))
+    } else {
+        return None;
+    };
+    Some(format!("the lower limits of {owner} delete {excess}"))
 }
 
 fn with_dead_letters(all: &[StreamDefinition]) -> Vec<StreamDefinition> {

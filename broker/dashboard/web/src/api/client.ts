@@ -108,11 +108,11 @@ async function conflict(basis?: object) {
   return new ConflictError(basis, current, describeChange(editable(basis), editable(current)));
 }
 
-/** The header of a change that the user knows to end authentication or the ACL. */
+/** The header of a change that the user knows to end authentication or the ACL, or to delete stored messages. */
 export const OPEN_ACCESS = { "Skein-Confirm": "open-access" };
 
 /** Asks the user about such a change, and throws on a no. */
-let confirmOpenAccess: ((warning: string) => Promise<void>) | undefined;
+let confirmOpenAccess: ((warning: string, deletesMessages: boolean) => Promise<void>) | undefined;
 export const onOpenAccess = (ask: typeof confirmOpenAccess) => void (confirmOpenAccess = ask);
 
 async function checkedFetch(request: Request): Promise<Response> {
@@ -152,7 +152,10 @@ async function checkedFetch(request: Request): Promise<Response> {
   ) {
     // The warnings stand between a preamble and a line that tells a program how to confirm.
     const warnings = body.message?.replace(/^.*?: |\n.*$/gs, "").split("; ") ?? [];
-    await confirmOpenAccess(warnings.map((text) => describeError(body.code, text)).join("; "));
+    const deletesMessages = ["actions", "flows", "queue", "rules", "stream"].some((name) =>
+      request.url.includes(`${BASE}/${name}/`),
+    );
+    await confirmOpenAccess(warnings.map((text) => describeError(body.code, text)).join("; "), deletesMessages);
     for (const [name, value] of Object.entries(OPEN_ACCESS)) repeated.headers.set(name, value);
     return checkedFetch(repeated);
   }

@@ -44,7 +44,9 @@ export async function prepare<T>(text: string, step: Promise<T>): Promise<T> {
   return result;
 }
 
-onOpenAccess((warning) => approve(t("Open the broker"), <b>{warning}</b>));
+onOpenAccess((warning, deletesMessages) =>
+  approve(deletesMessages ? t("Delete") : t("Open the broker"), <b>{warning}</b>),
+);
 
 /** Runs a change, reports its failure, and reloads what is on screen. */
 export async function perform(change: () => unknown, done?: string) {
