@@ -151,9 +151,7 @@ impl ApiAuth {
             Access::Public | Access::Probe => true,
             Access::Scraper => {
                 is_in_networks(address, &self.metrics_for)
-                    || self
-                        .broker
-                        .is_set_to("prometheus.enable_basic_auth", "false")
+                    || !self.broker.latest_config().prometheus.enable_basic_auth
             }
             Access::Node => request.extensions().get::<FromNode>().is_some(),
             Access::Administrator | Access::Viewer | Access::Publisher | Access::AnyRole => false,
@@ -311,7 +309,7 @@ async fn run_authorized(
     }
 }
 
-/// Like [`run_authorized`], but waits for a change's effects on restores, connected clients and other nodes.
+/// Like [`run_authorized`], but waits for a change's effects on connected clients and other nodes.
 async fn run_to_effect(
     auth: &ApiAuth,
     caller: &Caller,
@@ -323,7 +321,6 @@ async fn run_to_effect(
     let is_change = declared.changes_database && !query.split('&').any(|it| it == "dry_run=true");
     let response = run_authorized(caller, declared, request, next).await;
     if is_change && response.status().is_success() {
-        auth.broker.hold_restore().await;
         auth.broker.until_access_applied().await;
     }
     response

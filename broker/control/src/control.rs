@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock, Mutex, OnceLock, RwLock};
 
 use axum::Router;
 use broker_access::Policy;
-use broker_config::{Changes, Effective, Override, Scope};
+use broker_config::{Changes, Config, Effective, Override, Scope};
 use broker_consensus::{TICK, next_tick};
 use shard_engine::{AdminQuery, Discard, Discards, Settings, SlowSettings};
 use shard_runtime::{BoundListener, ClusterPorts, SharedTls, StoreHandle};
@@ -17,8 +17,8 @@ use tokio::task::AbortHandle;
 
 use crate::access::{AccessChain, AuthSettings, AuthWorkers, Denials, ExternalAuthorizer};
 use crate::admin::{
-    BrokerHandle, Components, Configuration, Guard, LogLevels, ReloadRequest, Shared, UsageSources,
-    configuration,
+    BrokerHandle, Components, Configuration, Guard, LogLevels, ReloadRequest, Shared, TypedConfig,
+    UsageSources, configuration,
 };
 use crate::backup::{Archives, Checkpoints};
 use crate::cluster::{Cluster, ClusterError, ClusterStart, ClusterTls, Discovery};
@@ -159,6 +159,7 @@ impl Control {
             log_levels: settings.log_levels,
             reload: settings.reload,
             config: RwLock::new(Arc::new([])),
+            typed: TypedConfig::default(),
             pending_config: RwLock::default(),
             overrides: RwLock::default(),
             sys_publishers: Mutex::default(),
@@ -167,7 +168,6 @@ impl Control {
         }));
         let heartbeat = settings.sys_heartbeat_interval;
         publisher::start(&shared, heartbeat, settings.sys_msg_interval);
-        shared.archives.schedule.watch(shared.store.as_ref());
         warnings::start(&shared);
         queue_alarms::start(&shared);
         revoker::start(&shared);
@@ -225,8 +225,9 @@ impl Control {
         BrokerHandle::new(Arc::clone(&self.shared))
     }
 
-    /// Records the effective configuration values.
-    pub fn set_config(&self, values: Vec<Effective>) {
+    /// Records the configuration, and its effective `values`. The first call gives the configuration of the start.
+    pub fn set_config(&self, typed: Arc<Config>, values: Vec<Effective>) {
+        self.shared.typed.set(typed);
         *write_locked(&self.shared.config) = values.into();
     }
 
@@ -348,9 +349,17 @@ impl Control {
     }
 
     /// Returns when the shards admit clients. With a closed [`crate::JoinGate`], that is when the cluster's configuration, users,
-    /// bans and rules are in force and this node is a member of the group, or after `wait` if the cluster is not found.
+    /// bans and rules are in force and this node is a member of the group, or when it may found one. An empty node waits at least `wait`.
     pub async fn until_joined(&self, wait: Duration) {
         configuration::until_joined(&self.shared, wait).await;
+    }
+
+    /// Returns when this node has received a value of its cluster that needs a start, and that it would have started with if it
+    /// had not been new or away.
+    pub async fn until_restart_due(&self) {
+        let mut is_due = self.shared.configuration.is_restart_due.subscribe();
+        // The sender outlives this call.
+        _ = is_due.wait_for(|it| *it).await;
     }
 
     /// Whether other nodes have read their copies of this node's partitions, and found them intact. `id_file` names the map
@@ -376,7 +385,7 @@ impl Control {
         }
     }
 
-    /// Waits until an operator has confirmed that this copy is the real broker, and has been answered.
+    /// Waits until an operator has confirmed a restore, or that this copy is the real broker, and has been answered.
     pub async fn until_confirmed(&self) {
         self.shared.archives.confirmation.until_answered().await;
     }

@@ -34,7 +34,7 @@ impl Namespace {
     pub(crate) fn check(broker: &BrokerHandle, tenant: &str) -> Result<(), Problem> {
         let message = if !is_tenant_name(tenant) {
             format!("`tenant`: {}", KeyError::Tenant)
-        } else if !broker.is_set_to("tenants.isolate", "true") {
+        } else if !broker.isolates_tenants() {
             "`tenant` requires `tenants.isolate`".to_owned()
         } else if broker.tenants().is_some_and(|it| it.is_removed(tenant)) {
             "`tenant`: it was removed; create it again first".to_owned()

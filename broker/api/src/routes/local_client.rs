@@ -5,12 +5,13 @@ use core::time::Duration;
 use std::io::ErrorKind;
 
 use broker_config::GatewayKind;
+use broker_config::value::MqttVersion;
 use broker_control::BrokerHandle;
 use shard_runtime::LocalConnector;
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep};
 
-use super::node::listeners::setting;
+use super::node::listeners::configured;
 use crate::auth::Namespace;
 use crate::request::Problem;
 
@@ -20,10 +21,11 @@ const RETRY_DELAY: Duration = Duration::from_millis(5);
 
 /// Chooses a running MQTT listener: one without a mount point if possible, of those one that allows MQTT 5, and then `tcp:default`.
 pub(super) fn connector(broker: &BrokerHandle) -> Result<LocalConnector, Problem> {
-    let config = broker.config();
-    let is_mounted = |id: &str| setting(&config, id, "mountpoint").is_some_and(|it| !it.is_empty());
+    let config = broker.latest_config();
+    let settings = |id: &str| configured(&config, id).map(|it| &it.config);
+    let is_mounted = |id: &str| settings(id).is_some_and(|it| !it.mountpoint.is_empty());
     let lacks_v5 =
-        |id: &str| setting(&config, id, "mqtt_versions").is_some_and(|it| !it.contains('5'));
+        |id: &str| settings(id).is_some_and(|it| !it.mqtt_versions.0.contains(&MqttVersion::V5));
     let listeners = broker.node().listeners.into_iter();
     listeners
         .filter(|it| GatewayKind::of_listener(&it.name).is_none())
@@ -44,14 +46,14 @@ pub(super) fn device_mount<'t>(
     namespace: &Namespace,
     topic: &'t str,
 ) -> &'t str {
-    let (config, is_isolated) = (broker.config(), broker.is_set_to("tenants.isolate", "true"));
+    let (config, is_isolated) = (broker.latest_config(), broker.isolates_tenants());
     let tenant = (is_isolated && namespace.tenant().is_none())
         .then(|| mount_length("tenants/${tenant}/", topic))
         .flatten()
         .unwrap_or(0);
     let listeners = broker.node().listeners;
     let lengths = listeners.iter().filter_map(|listener| {
-        let full = setting(&config, &listener.name, "mountpoint")?;
+        let full = &configured(&config, &listener.name)?.config.mountpoint;
         // Isolation takes the place of a mount point that names the tenant.
         let rest = mount_length("tenants/${tenant}/", full)
             .filter(|_| is_isolated && full.starts_with("tenants/${client_attrs."));

@@ -87,14 +87,17 @@ async fn secrets_of_the_configuration_are_for_administrators() {
         text: text.to_owned(),
         origin: Origin::Default,
     };
-    broker.control.set_config(vec![
-        value("opentelemetry.headers", "{authorization = \"Bearer abc\"}"),
-        value(
-            "opentelemetry.endpoint",
-            "\"https://me:abc@host/a?key=abc\"",
-        ),
-        value("statsd.prefix", "skein"),
-    ]);
+    broker.control.set_config(
+        broker.control.broker().started_config(),
+        vec![
+            value("opentelemetry.headers", "{authorization = \"Bearer abc\"}"),
+            value(
+                "opentelemetry.endpoint",
+                "\"https://me:abc@host/a?key=abc\"",
+            ),
+            value("statsd.prefix", "skein"),
+        ],
+    );
     let configs = "/api/v5/configs";
     let (_, whole) = broker.request("ada:one", "GET", configs, "").await;
     assert_eq!(whole.matches("abc").count(), 2, "{whole}");

@@ -330,7 +330,6 @@ async fn a_broker_without_a_store_has_no_archives() {
         ("GET", "/data/files/a", ""),
         ("DELETE", "/data/files/a", ""),
         ("POST", "/data/import", r#"{"filename": "a"}"#),
-        ("DELETE", "/data/import", ""),
         ("POST", "/data/confirm", ""),
     ] {
         let refused = broker.code(method, path, body).await;
@@ -379,12 +378,18 @@ async fn a_section_of_the_configuration_is_one_object() {
         path: Arc::new("skein.conf".into()),
         line: Some(1),
     };
-    broker.control.set_config(vec![
-        value("slow_subs.enable", "true", Origin::Default),
-        value("slow_subs.threshold", "500ms", Origin::Default),
-        value("listeners.tcp.new.enable", "true", changed()),
-        value("listeners.tcp.old.enable", "true", written()),
-    ]);
+    let listeners = "{tcp {new.enable = false, old.enable = false}}";
+    let variables = [("SKEIN__LISTENERS".to_owned(), listeners.to_owned())];
+    let typed = broker_config::load(None, variables).unwrap().config;
+    broker.control.set_config(
+        Arc::new(typed),
+        vec![
+            value("slow_subs.enable", "true", Origin::Default),
+            value("slow_subs.threshold", "500ms", Origin::Default),
+            value("listeners.tcp.new.enable", "true", changed()),
+            value("listeners.tcp.old.enable", "true", written()),
+        ],
+    );
     let section = json!({"enable": true, "threshold": "500ms"});
     assert_eq!(broker.get("/configs/slow_subs").await, section);
     assert_eq!(broker.get("/slow_subscriptions/settings").await, section);
@@ -393,7 +398,8 @@ async fn a_section_of_the_configuration_is_one_object() {
         // The request is accepted, but the harness has no task that applies changes.
         ("new", "shutting down"),
         ("old", "stop it"),
-        ("default", "no listener"),
+        ("default", "stop it"),
+        ("other", "no listener"),
     ] {
         let path = format!("/listeners/tcp:{listener}");
         let (_, response) = broker.json("DELETE", &path, "").await;

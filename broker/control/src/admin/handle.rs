@@ -29,7 +29,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use broker_access::{BannedBy, HashSettings, Purpose, UserKey};
 use broker_backends::BackendMetrics;
-use broker_config::{Effective, Export, Override};
+use broker_config::{Config, Effective, Export, Override};
 use broker_history::{Sample, TimeSeries};
 use shard_engine::{AdminQuery, AdminReply, TraceTarget};
 use store_model::UnixMillis;
@@ -48,6 +48,7 @@ use crate::access::{
 use crate::backup::{Checkpoint, CheckpointError};
 use crate::cluster::{
     Cluster, ClusterView, DepartureError, EvacuationError, EvacuationOrder, JoinError, Joined,
+    Table,
 };
 use crate::monitoring::Alarm;
 use crate::monitoring::metrics::Family;
@@ -106,7 +107,25 @@ impl BrokerHandle {
         self.0.metrics().await
     }
 
-    /// Every effective configuration value, with its origin.
+    /// The configuration of the start. Read a key that needs a restart here.
+    #[must_use]
+    pub fn started_config(&self) -> Arc<Config> {
+        self.0.typed.started()
+    }
+
+    /// The latest configuration. Read only reloadable keys here: the others may wait for a restart.
+    #[must_use]
+    pub fn latest_config(&self) -> Arc<Config> {
+        self.0.typed.latest()
+    }
+
+    /// Whether `tenants.isolate` is in force.
+    #[must_use]
+    pub fn isolates_tenants(&self) -> bool {
+        self.started_config().tenants.isolated_by().is_some()
+    }
+
+    /// Every effective configuration value as text, with its origin.
     #[must_use]
     pub fn config(&self) -> Arc<[Effective]> {
         self.0.config()
@@ -130,12 +149,7 @@ impl BrokerHandle {
     ///
     /// [`crate::ChangeError`].
     pub async fn change_config(&self, change: ConfigChange) -> Result<Changed, ChangeError> {
-        let is_dry_run = change.is_dry_run;
-        let changed = crate::admin::configuration::change(&self.0, change).await?;
-        if !is_dry_run {
-            self.hold_restore().await;
-        }
-        Ok(changed)
+        crate::admin::configuration::change(&self.0, change).await
     }
 
     /// Reloads the configuration, and describes what changed.
@@ -149,14 +163,15 @@ impl BrokerHandle {
         read
     }
 
-    /// The configuration as of the last reload or change, as one file.
+    /// The configuration as of the last reload or change, as one file. It has this node's own values only if it `is_for_node`.
     ///
     /// # Errors
     ///
     /// The reason why it can't be exported.
-    pub async fn export_config(&self) -> Result<Export, String> {
+    pub async fn export_config(&self, is_for_node: bool) -> Result<Export, String> {
         let (sender, export) = oneshot::channel();
-        reload::request(&self.0.reload, ConfigAction::Export(sender)).await?;
+        let action = ConfigAction::Export(is_for_node, sender);
+        reload::request(&self.0.reload, action).await?;
         export.await.map_err(|error| error.to_string())
     }
 
@@ -444,6 +459,7 @@ impl BrokerHandle {
         &self,
         change: RulesChange,
     ) -> Result<Option<RulesDifference>, RulesError> {
+        let _lock = self.lock_table(Table::Rules).await;
         let (shared, runtime) = (Arc::clone(&self.0), tokio::runtime::Handle::current());
         let changed = tokio::task::spawn_blocking(move || {
             let install = || runtime.block_on(shared.access.apply_dynamic());

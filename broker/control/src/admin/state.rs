@@ -16,6 +16,7 @@ use wire_message::ShardId;
 use super::configuration::Configuration;
 use super::log_level::LogLevels;
 use super::reload::ReloadRequest;
+use super::typed_config::TypedConfig;
 use crate::access::{AuthCounters, Denials, LwwMap};
 use crate::backup::{Archive, ArchiveError, Archives, Checkpoint, CheckpointError, Checkpoints};
 use crate::clock::wall_time;
@@ -94,6 +95,7 @@ pub(crate) struct Components {
     pub(crate) reload: mpsc::Sender<ReloadRequest>,
     /// The effective configuration values.
     pub(crate) config: RwLock<Arc<[Effective]>>,
+    pub(crate) typed: TypedConfig,
     /// The keys that change at the next start, each with its new value unless it is removed.
     pub(crate) pending_config: RwLock<Vec<(String, Option<Effective>)>>,
     /// The values of the file that run-time changes override.
@@ -121,7 +123,6 @@ impl Shared {
         let mut snapshot = Snapshot {
             usage: Vec::new(),
             queued_for_bridges: backlog.messages,
-            restore: self.archives.schedule.pending(),
             unconfirmed: broker_net::check_outbound().err(),
             node: self.node(),
             now: SystemTime::now(),
@@ -151,8 +152,9 @@ impl Shared {
         let resident = ResourceUsage::new(Resource::Memory, snapshot.process.resident_bytes, None);
         let queues = ResourceUsage::of_queues(&snapshot.shards)
             .unwrap_or_else(|| ResourceUsage::new(Resource::Queues, gauges.waiting_bytes, None));
+        let config = self.typed.recorded();
         let all = [
-            ResourceUsage::of_connections(connections, &node.listeners, &self.config()),
+            ResourceUsage::of_connections(connections, &node.listeners, config.as_deref()),
             Some(
                 locked(&self.usage_sources.memory)
                     .clone()
@@ -249,9 +251,18 @@ impl Shared {
         Some(NotReady { code, message })
     }
 
-    /// What has arrived so far, while this node waits for the cluster's built-in database.
+    /// The keys whose new values wait for a restart.
+    pub(crate) fn pending_keys(&self) -> Vec<String> {
+        let pending = read_locked(&self.pending_config);
+        pending.iter().map(|(key, _)| key.clone()).collect()
+    }
+
+    /// What a new node waits for, or what has arrived so far of the cluster's built-in database.
     pub(crate) fn join_progress(&self) -> Option<String> {
         let dynamic = &self.access.dynamic;
+        if let Some(obstacle) = dynamic.gate.obstacle() {
+            return Some(obstacle);
+        }
         self.cluster.get()?.awaits_database(&dynamic.gate).then(|| {
             let [users, bans, rules] = dynamic.record_counts();
             format!(

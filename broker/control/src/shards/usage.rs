@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use broker_config::{Changes, Effective};
+use broker_config::Config;
 use shard_runtime::{BoundListener, StoreMetrics};
 
 use super::snapshot::ShardMetrics;
@@ -70,21 +70,16 @@ impl ResourceUsage {
     pub(crate) fn of_connections(
         (all, max): (u64, u64),
         listeners: &[BoundListener],
-        config: &[Effective],
+        config: Option<&Config>,
     ) -> Option<Self> {
         let connections = |it: &BoundListener| u64::from(it.limiter.connections());
         // QUIC connections need no file descriptors.
         let quic = listeners.iter().filter(|it| it.name.starts_with("quic:"));
         let sockets = all.saturating_sub(quic.map(connections).sum());
         let limited = listeners.iter().filter_map(|listener| {
-            let (kind, name) = listener.name.split_once(':')?;
-            let path = Changes::key(&format!("listeners.{kind}.\"{name}\".max_connections"))?;
-            let limit = config
-                .iter()
-                .find(|it| it.path == path)?
-                .text
-                .parse()
-                .ok()?;
+            let mut configured = config?.listening().filter(|it| it.gateway.is_none());
+            let configured = configured.find(|it| it.to_string() == *listener.name)?;
+            let limit = configured.config.max_connections.finite()?.into();
             Some(Self {
                 subject: Some(listener.name.to_string()),
                 ..Self::new(Resource::Connections, connections(listener), Some(limit))

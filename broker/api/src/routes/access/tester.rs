@@ -118,7 +118,7 @@ impl AclQuery {
             self.listener,
         )?;
         let access = broker.access_chain().await;
-        let is_isolated = broker.is_set_to("tenants.isolate", "true");
+        let is_isolated = broker.isolates_tenants();
         run_blocking(move || {
             let credentials = credentials(client.clone(), None);
             let mut grant = match access.assume_login(&credentials, is_isolated) {
@@ -214,7 +214,7 @@ pub(crate) async fn check_login(
     )?;
     let credentials = credentials(client, non_empty(test.password));
     let access = broker.access_chain().await;
-    let is_isolated = broker.is_set_to("tenants.isolate", "true");
+    let is_isolated = broker.isolates_tenants();
     run_blocking(move || {
         let outcome = access.test_login(&credentials, is_isolated);
         drop(permit);
@@ -380,8 +380,8 @@ fn principal(
         username: non_empty(username).map(Into::into),
         is_user: false,
         peer: SocketAddr::new(address, 0),
-        zone: listeners::setting(&broker.config(), &listener, "zone")
-            .unwrap_or_default()
+        zone: listeners::configured(&broker.latest_config(), &listener)
+            .map_or("", |it| it.config.zone.as_str())
             .into(),
         listener: listener.into(),
         grant: None,

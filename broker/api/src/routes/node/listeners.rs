@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::http::StatusCode;
-use broker_config::{Changes, Effective, GatewayKind, Origin};
+use broker_config::{Config, GatewayKind, Origin, is_at_or_below};
 use broker_control::BrokerHandle;
 use broker_control::status::uses_tls_records;
 use serde::Serialize;
@@ -100,22 +100,18 @@ fn all(broker: &BrokerHandle) -> Vec<Listener> {
     let mut all: Vec<_> = open
         .map(|listener| Listener::open(listener, node.kernel_tls))
         .collect();
-    let config = broker.config();
-    for (kind, name, value) in config.iter().filter_map(enable_setting) {
-        let id = format!("{kind}:{name}");
+    let config = broker.latest_config();
+    for listener in config.listeners.0.iter().filter(|it| it.gateway.is_none()) {
+        let id = listener.to_string();
         if all.iter().any(|listener| *listener.id == id) {
             continue;
         }
-        let bind = value.path.strip_suffix("enable").unwrap_or_default();
-        let bind = format!("{bind}bind");
-        let bind = config.iter().find(|value| value.path == bind);
-        let bind = bind.map_or("", |value| value.text.trim_matches('"'));
         all.push(Listener {
             id: id.into(),
-            kind: kind.to_owned(),
-            name: name.to_owned(),
-            bind: bind.to_owned(),
-            enable: value.text == "true",
+            kind: listener.kind.word().to_owned(),
+            name: listener.name.clone(),
+            bind: listener.config.bind.to_string(),
+            enable: listener.config.enable,
             status: ListenerStatus {
                 running: false,
                 current_connections: 0,
@@ -126,10 +122,9 @@ fn all(broker: &BrokerHandle) -> Vec<Listener> {
         });
     }
     for listener in &mut all {
-        let max = setting(&config, &listener.id, "max_connections");
-        listener.status.max_connections = max.map(|text| {
-            text.parse::<u64>()
-                .map_or_else(|_| text.into(), Value::from)
+        listener.status.max_connections = configured(&config, &listener.id).map(|it| {
+            let limit = it.config.max_connections.finite();
+            limit.map_or_else(|| "infinity".into(), Value::from)
         });
         let (node, status) = (node.name.clone(), listener.status.clone());
         listener
@@ -139,20 +134,11 @@ fn all(broker: &BrokerHandle) -> Vec<Listener> {
     all
 }
 
-/// The value in force of a listener's key, without quotes.
-pub(crate) fn setting<'a>(config: &'a [Effective], id: &str, name: &str) -> Option<&'a str> {
-    let path = Changes::key(&format!("{}.{name}", key(id).ok()?))?;
-    let value = config.iter().find(|value| value.path == path)?;
-    Some(value.text.trim_matches('"'))
-}
-
-/// The kind and name of a listener, if `value` is its `enable` setting.
-fn enable_setting(value: &Effective) -> Option<(&str, &str, &Effective)> {
-    let listener = value.path.strip_prefix("listeners.")?;
-    let (kind, name) = listener.strip_suffix(".enable")?.split_once('.')?;
-    let plain = name.trim_matches('"');
-    // A name with a dot is quoted. An unquoted dot means that this `enable` belongs to a subsection.
-    (plain.len() < name.len() || !plain.contains('.')).then_some((kind, plain, value))
+/// The MQTT listener `id` of the configuration, even if it is disabled.
+pub(crate) fn configured<'a>(config: &'a Config, id: &str) -> Option<&'a broker_config::Listener> {
+    let (kind, name) = id.split_once(':')?;
+    let mut all = config.listeners.0.iter();
+    all.find(|it| it.gateway.is_none() && it.kind.word() == kind && it.name == name)
 }
 
 fn no_listener() -> Problem {
@@ -215,15 +201,9 @@ pub(crate) async fn delete_listener(
     context: Context,
     PathParams(id): PathParams,
 ) -> Result<StatusCode, Problem> {
-    let config = context.broker.config();
-    let is_target = |(kind, name, _): &(&str, &str, &Effective)| format!("{kind}:{name}") == id;
-    let enable_setting = config.iter().filter_map(enable_setting).find(is_target);
-    let (.., enable_setting) = enable_setting.ok_or_else(no_listener)?;
-    let own = enable_setting
-        .path
-        .strip_suffix("enable")
-        .unwrap_or_default();
-    let mut values = config.iter().filter(|value| value.path.starts_with(own));
+    let (typed, config) = (context.broker.latest_config(), context.broker.config());
+    let own = configured(&typed, &id).ok_or_else(no_listener)?.path();
+    let mut values = config.iter().filter(|it| is_at_or_below(&it.path, &own));
     let is_static = id == BUILT_IN
         || values
             .any(|value| matches!(value.origin, Origin::File { .. } | Origin::Variable { .. }));
@@ -325,21 +305,18 @@ mod tests {
     }
 
     #[test]
-    fn listeners_are_found_by_their_enable_setting() {
-        for (path, expected) in [
-            ("listeners.tcp.default.enable", Some(("tcp", "default"))),
-            ("listeners.ws.\"a.b\".enable", Some(("ws", "a.b"))),
-            ("listeners.ws.a.websocket.enable", None),
-            ("listeners.tcp.default.bind", None),
-            ("api.enable", None),
+    fn a_listener_is_found_by_its_kind_and_name() {
+        let listeners = r#"{ws {"a.b" {bind = "127.0.0.1:1", enable = false}}}"#;
+        let variables = [("SKEIN__LISTENERS".to_owned(), listeners.to_owned())];
+        let config = broker_config::load(None, variables).unwrap().config;
+        for (id, exists) in [
+            ("tcp:default", true),
+            ("ws:a.b", true),
+            ("ws:default", false),
+            ("tcp", false),
         ] {
-            let value = Effective {
-                path: path.to_owned(),
-                text: "true".to_owned(),
-                origin: Origin::Default,
-            };
-            let found = enable_setting(&value).map(|(kind, name, _)| (kind, name));
-            assert_eq!(found, expected, "{path}");
+            let found = configured(&config, id).map(ToString::to_string);
+            assert_eq!(found.as_deref(), exists.then_some(id));
         }
     }
 }

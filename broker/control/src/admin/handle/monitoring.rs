@@ -31,23 +31,16 @@ impl BrokerHandle {
         locked(&self.0.discards).record(reason, count, holder);
     }
 
-    /// Whether the configuration key `path` is `value`. False before the broker is ready.
-    #[must_use]
-    pub fn is_set_to(&self, path: &str, value: &str) -> bool {
-        let config = self.config();
-        config.iter().any(|it| it.path == path && it.text == value)
-    }
-
     /// Whether `broker.emqx_compatibility` is set.
     #[must_use]
     pub fn is_emqx_compatible(&self) -> bool {
-        self.is_set_to("broker.emqx_compatibility", "true")
+        self.latest_config().broker.emqx_compatibility
     }
 
     /// All metrics, also under EMQX's names if the configuration asks for them.
     pub async fn scrape(&self) -> Vec<Family> {
         let mut all = self.metrics().await;
-        if self.is_emqx_compatible() || self.is_set_to("prometheus.emqx_names", "true") {
+        if self.is_emqx_compatible() || self.latest_config().prometheus.emqx_names {
             let snapshot = self.snapshot().await;
             all.extend(emqx::of_node(&snapshot, self.cluster().as_ref()));
             all.extend(emqx::of_certificates(self.0.alarms.certificates()));

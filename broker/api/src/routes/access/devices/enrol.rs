@@ -6,8 +6,8 @@ use axum::Json;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use broker_access::{Password, User, UserKey, is_valid_username};
-use broker_config::Effective;
-use broker_control::{UserChange, UserStore, random_bytes, wall_time};
+use broker_config::value::CertificateName;
+use broker_control::{BrokerHandle, UserChange, UserStore, random_bytes, wall_time};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use shard_engine::limits::ACTIVITY_ID_BYTES_MAX;
@@ -18,7 +18,7 @@ use super::revoke::{BANS, revoked_at};
 use crate::auth::Namespace;
 use crate::request::{AuditNames, Audited, Body, ErrorCode, Problem, run_blocking};
 use crate::routes::access::List;
-use crate::routes::access::users::{AUTHENTICATOR, read_error, write_error};
+use crate::routes::access::users::{AUTHENTICATOR, read_error, write_error, write_users};
 use crate::routes::context::Context;
 use crate::routes::node::configs;
 
@@ -77,11 +77,11 @@ pub(crate) async fn enrol_devices(
     let checked = check_ids(&ids).and_then(|()| check_ids(&names));
     checked.map_err(Problem::bad_request)?;
     let secrets = Secrets::new(&headers, &json!([names, replace]))?;
-    let (broker, config) = (&context.broker, context.broker.config());
+    let broker = &context.broker;
     let mut unbound = Vec::new();
     if namespace.tenant().is_none() {
-        check_tenants(&config)?;
-        unbound = unbound_listeners(&config);
+        check_tenants(broker)?;
+        unbound = unbound_listeners(broker);
     } else if broker.user_keys().await == [UserKey::ClientId] {
         let message =
             "a tenant's devices need the built-in database with `user_id_type = username`";
@@ -100,7 +100,7 @@ pub(crate) async fn enrol_devices(
     }
     let authenticator_added = ensure_authenticator(&context).await?;
     let users = broker.stored_users();
-    let data: Vec<_> = run_blocking(move || {
+    let data: Vec<_> = write_users(broker, move || {
         let passwords = store(&users, &names, replace, secrets.as_ref())?;
         let all = ids.into_iter().zip(names).zip(passwords);
         let data = all.map(|((clientid, username), password)| DeviceCredentials {
@@ -209,8 +209,8 @@ pub(super) fn check_id(id: &str) -> Result<(), String> {
     )
 }
 
-pub(super) fn check_tenants(config: &[Effective]) -> Result<(), Problem> {
-    if setting(config, "tenants.isolate") == Some("true") {
+pub(super) fn check_tenants(broker: &BrokerHandle) -> Result<(), Problem> {
+    if broker.isolates_tenants() {
         let message = "with `tenants.isolate`, a device must be enrolled in a `tenant`, and can't be imported";
         return Err(Problem::bad_request(message));
     }
@@ -243,18 +243,13 @@ pub(crate) async fn ensure_authenticator(context: &Context) -> Result<bool, Prob
     Ok(true)
 }
 
-fn setting<'a>(config: &'a [Effective], path: &str) -> Option<&'a str> {
-    let value = config.iter().find(|value| value.path == path)?;
-    Some(value.text.trim_matches('"'))
-}
-
-pub(crate) fn unbound_listeners(config: &[Effective]) -> Vec<String> {
-    let is_set = |path: &str| setting(config, path).is_some_and(|it| it != "disabled");
-    let unbound = config.iter().filter_map(|value| {
-        let listener = value.path.strip_suffix(".peer_cert_as_username")?;
-        let name = listener.strip_prefix("listeners.")?;
-        (is_set(&value.path) && !is_set(&format!("{listener}.peer_cert_as_clientid")))
-            .then(|| name.replacen('.', ":", 1))
+/// The MQTT listeners that take the user name from a certificate, but not the client ID.
+pub(crate) fn unbound_listeners(broker: &BrokerHandle) -> Vec<String> {
+    let config = broker.latest_config();
+    let unbound = config.listeners.0.iter().filter(|it| {
+        it.gateway.is_none()
+            && it.config.peer_cert_as_username != CertificateName::Disabled
+            && it.config.peer_cert_as_clientid == CertificateName::Disabled
     });
-    unbound.collect()
+    unbound.map(ToString::to_string).collect()
 }

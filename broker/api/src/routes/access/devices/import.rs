@@ -28,7 +28,7 @@ pub fn check_imported_device(user: &ImportedUser) -> Result<(), String> {
 
 /// Checks that the broker can enrol these IDs. An import lifts no revocation, because its file has the revoked password.
 pub(crate) fn check_enrolment(broker: &BrokerHandle, ids: &[String]) -> Result<(), Problem> {
-    check_tenants(&broker.config())?;
+    check_tenants(broker)?;
     for by in BANS {
         if let Some(id) = ids.iter().find(|id| revoked_at(broker, by, id).is_some()) {
             let message = format!("the device `{id}` is revoked; remove it from the file");

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use utoipa::{IntoParams, ToSchema};
 
-use super::{AUTHENTICATOR, read_error, upload, user, users, write_error};
+use super::{AUTHENTICATOR, read_error, upload, user, users, write_error, write_users};
 use crate::request::import_file::{EncodingQuery, FileBody};
 use crate::request::{
     AuditNames, Audited, Body, Parameters, PathParams, Problem, Subjects, run_blocking,
@@ -134,7 +134,7 @@ impl ImportedUsers {
         }
         let ids: Vec<_> = self.records.iter().map(|it| it.user_id.clone()).collect();
         check_enrolment(broker, &ids)?;
-        for listener in unbound_listeners(&broker.config()) {
+        for listener in unbound_listeners(broker) {
             self.warnings.push(format!("on the listener {listener}, a certificate works with any client ID; set `peer_cert_as_clientid`"));
         }
         Ok(ids)
@@ -321,7 +321,8 @@ async fn import_devices(
         import.warnings.push(warning.to_owned());
     }
     let users = broker.stored_users();
-    run_blocking(move || users.change(&changes).map_err(|error| write_error(&error))).await?;
+    let write = move || users.change(&changes).map_err(|error| write_error(&error));
+    write_users(broker, write).await?;
     Ok(Json(Imported::new(ids.len(), Vec::new(), import.warnings)))
 }
 
@@ -351,7 +352,8 @@ pub(crate) async fn import_ordinary_users(
         user(&imported, settings)
     };
     let changes = convert_all(import.records, convert).await?;
-    run_blocking(move || users.change(&changes).map_err(|error| write_error(&error))).await?;
+    let write = move || users.change(&changes).map_err(|error| write_error(&error));
+    write_users(broker, write).await?;
     Ok(Json(Imported::new(total, assumed_hashes, import.warnings)))
 }
 

@@ -28,14 +28,10 @@ pub(crate) struct TopicLimits {
 
 impl TopicLimits {
     pub(crate) fn new(broker: &BrokerHandle) -> Self {
-        let config = broker.config();
-        let limit = |path: &str| {
-            let value = config.iter().find(|value| value.path == path);
-            value.and_then(|value| value.text.parse().ok())
-        };
+        let config = broker.latest_config();
         Self {
-            levels_max: limit("mqtt.max_topic_levels").unwrap_or(usize::MAX),
-            bytes_max: limit("mqtt.max_topic_length").unwrap_or(usize::MAX),
+            levels_max: config.mqtt.max_topic_levels.into(),
+            bytes_max: config.mqtt.max_topic_length.into(),
             allows_delay: false,
             allows_system: false,
         }
@@ -52,7 +48,7 @@ impl TopicLimits {
     /// These limits, but allowing `$delayed/<seconds>/<topic>` unless delayed messages are disabled.
     pub(super) fn with_delay(self, broker: &BrokerHandle) -> Self {
         Self {
-            allows_delay: !broker.is_set_to("delayed.enable", "false"),
+            allows_delay: broker.latest_config().delayed.enable,
             ..self
         }
     }

@@ -54,7 +54,7 @@ impl Owners {
             ids: ids.iter().cloned().collect(),
             publishers,
             tenant,
-            is_isolated: broker.is_set_to("tenants.isolate", "true"),
+            is_isolated: broker.isolates_tenants(),
             users: broker.stored_users(),
         })
     }

@@ -40,7 +40,7 @@ impl Selection {
         broker: &BrokerHandle,
         request: &DeviceRemoval,
     ) -> Result<Self, Problem> {
-        let is_isolated = broker.is_set_to("tenants.isolate", "true");
+        let is_isolated = broker.isolates_tenants();
         let selector = match (&request.ids, &request.prefix, &request.tenant) {
             (Some(ids), None, None) => Selector::ids(broker, ids, is_isolated).await?,
             (None, Some(prefix), None)
@@ -130,9 +130,7 @@ impl Selector {
         }
         let ids: Vec<Box<str>> = ids.iter().map(|id| id.as_str().into()).collect();
         let (users, bans) = (broker.stored_users(), broker.bans());
-        let unbound = unbound_listeners(&broker.config())
-            .pop()
-            .filter(|_| !is_isolated);
+        let unbound = unbound_listeners(broker).pop().filter(|_| !is_isolated);
         run_blocking(move || {
             for id in &ids {
                 let user = users.find(id).map_err(|error| read_error(&error))?;
