@@ -50,15 +50,6 @@ pub enum Scope {
     Cluster(u64),
 }
 
-/// Whether a key is always about one node, such as its name or its address in the cluster.
-#[must_use]
-pub fn is_node_key(key: &str) -> bool {
-    let key = Changes::key(key).unwrap_or_default();
-    ["api.bind", "cluster", "node"]
-        .iter()
-        .any(|part| is_at_or_below(&key, part))
-}
-
 /// Whether a key is about dashboard users or API keys, and nothing else.
 #[must_use]
 pub fn is_account_key(key: &str) -> bool {

@@ -28,7 +28,7 @@ section! {
     /// The whole configuration.
     pub struct Config {
         /// Node identity and resources.
-        node: NodeConfig,
+        node: NodeConfig; of Node,
         /// MQTT listeners.
         listeners: ListenersConfig,
         /// Protocols other than MQTT.
@@ -84,7 +84,7 @@ section! {
         /// gRPC hook servers.
         exhook: ExhookConfig,
         /// Clustering.
-        cluster: ClusterConfig,
+        cluster: ClusterConfig; of Node,
         /// Alarm thresholds.
         alarms: AlarmsConfig,
         /// Slow subscriber tracking.

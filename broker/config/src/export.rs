@@ -10,8 +10,10 @@ use crate::config::apply_layers;
 use crate::document::{self, Source};
 use crate::field::join;
 use crate::node::{Content, Form, Node, Scalar};
+use crate::owner::{Owned, take_owned};
 use crate::secrets::{masked, masked_request};
-use crate::{Changes, Effective, FileSnapshot, LoadError, Origin, REDACTED, json_of};
+use crate::value::{ListenAddress, Value as _};
+use crate::{Changes, Effective, FileSnapshot, LoadError, Origin, Owner, REDACTED, json_of};
 
 const HEADER: &str = "\
 # Exported from Skein: the configuration file, the run-time changes and the environment.
@@ -33,7 +35,8 @@ pub struct Export {
 }
 
 impl Export {
-    /// Exports the configuration that [`crate::load_snapshot`] loads from the same arguments.
+    /// Exports the configuration that [`crate::load_snapshot`] loads from the same arguments. The values of
+    /// one node are left out, unless the export `is_for_node`.
     ///
     /// # Errors
     ///
@@ -42,13 +45,24 @@ impl Export {
         written: &FileSnapshot,
         changes: &Changes,
         environment: impl IntoIterator<Item = (String, String)>,
+        is_for_node: bool,
     ) -> Result<Self, LoadError> {
         let environment: BTreeMap<_, _> = environment.into_iter().collect();
         let values = crate::load_snapshot(written, changes, environment.clone())?.values;
         let mut tree = Node::object(BTreeMap::new(), Origin::Default);
         // Loading has reported any errors.
         apply_layers(&mut tree, written, changes, &environment);
-        let [hidden, inline] = [true, false].map(|hides| Writer::write(&tree, &values, hides));
+        let is_left_out = |it: &Owned| !is_for_node && !suits_every_node(it);
+        let left_out = take_owned(&mut tree, &mut Vec::new(), &is_left_out);
+        let mut header = HEADER.to_owned();
+        if !left_out.is_empty() {
+            // A name can have a line break, which `key` escapes.
+            let keys: Vec<_> = left_out.iter().map(Owned::key).collect();
+            let keys = keys.join(", ");
+            _ = writeln!(header, "# Left out, for each node's own file: {keys}");
+        }
+        let write = |hides| Writer::write(&header, &tree, &values, hides);
+        let [hidden, inline] = [true, false].map(write);
         hidden.check()?;
         inline.check()?;
         Ok(Self {
@@ -77,12 +91,12 @@ struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    fn write(tree: &Node, values: &'a [Effective], hides_secrets: bool) -> Self {
+    fn write(header: &str, tree: &Node, values: &'a [Effective], hides_secrets: bool) -> Self {
         let mut writer = Self {
             effective: values.iter().map(|it| (&*it.path, &*it.text)).collect(),
             hides_secrets,
             secrets: BTreeMap::new(),
-            text: HEADER.to_owned(),
+            text: header.to_owned(),
             depth: 0,
         };
         if let Content::Object(sections) = &tree.content {
@@ -188,6 +202,16 @@ impl<'a> Writer<'a> {
     fn new_line(&mut self) {
         _ = write!(self.text, "\n{:1$}", "", self.depth * 2);
     }
+}
+
+/// Whether a value is a listener's address that has only a port.
+fn suits_every_node(Owned { path, value, owner }: &Owned) -> bool {
+    let is_address = *owner == Owner::NodeOrCluster && path.last().is_some_and(|it| it == "bind");
+    let Content::Scalar(scalar) = &value.content else {
+        return false;
+    };
+    let address = ListenAddress::parse(scalar).filter(|_| is_address);
+    matches!(address, Some(ListenAddress::Internet(it)) if it.ip().is_unspecified())
 }
 
 /// Whether the effective value masks `text`, or it may authenticate an outgoing request. A key without an effective value is judged by its name.

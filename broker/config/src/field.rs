@@ -53,6 +53,7 @@ pub(crate) fn key(declaration: &Declaration, path: &str, kind: String) -> Key {
             .split_whitespace()
             .collect::<Vec<_>>()
             .join(" "),
+        owner: declaration.owner,
     }
 }
 
@@ -156,14 +157,15 @@ impl<T: Section> Field for Vec<T> {
 
 /// Declares a section: its struct, its reference entries and its reader in one place.
 ///
-/// `name: Type = "default"; in "low..high",` where all but name and type are optional;
-/// fields that hold sections have no default of their own.
+/// `name: Type = "default"; in "low..high"; of Node,` where all but name and type are optional;
+/// fields that hold sections have no default of their own. The [`Owner`](crate::Owner) is the cluster
+/// unless another is named, which for a section then owns all its keys.
 macro_rules! section {
     (
         $(#[doc = $about:literal])*
         pub struct $name:ident {$(
             $(#[doc = $doc:literal])*
-            $field:ident: $type:ty $(= $default:literal)? $(; in $range:literal)?,
+            $field:ident: $type:ty $(= $default:literal)? $(; in $range:literal)? $(; of $owner:ident)?,
         )*}
     ) => {
         $(#[doc = $about])*
@@ -177,7 +179,7 @@ macro_rules! section {
         impl $crate::field::Section for $name {
             fn keys(path: &str, keys: &mut Vec<$crate::Key>) {
                 $(<$type as $crate::field::Field>::keys(
-                    &$crate::field::declaration!($field, [$($doc)*], [$($default)?], [$($range)?]),
+                    &$crate::field::declaration!($field, [$($doc)*], [$($default)?], [$($range)?], [$($owner)?]),
                     path,
                     keys,
                 );)*
@@ -189,7 +191,7 @@ macro_rules! section {
             ) -> Self {
                 let section = Self {$(
                     $field: <$type as $crate::field::Field>::read(
-                        &$crate::field::declaration!($field, [$($doc)*], [$($default)?], [$($range)?]),
+                        &$crate::field::declaration!($field, [$($doc)*], [$($default)?], [$($range)?], [$($owner)?]),
                         fields.remove($crate::field::key_name(stringify!($field))),
                         decoder,
                     ),
@@ -206,7 +208,13 @@ macro_rules! section {
                 keys: &mut Vec<$crate::Key>,
             ) {
                 let path = $crate::field::join(path, declaration.name);
+                let first = keys.len();
                 <Self as $crate::field::Section>::keys(&path, keys);
+                if declaration.owner != $crate::Owner::Cluster {
+                    for key in &mut keys[first..] {
+                        key.owner = declaration.owner;
+                    }
+                }
             }
 
             fn read(
@@ -225,14 +233,17 @@ macro_rules! section {
 
 /// The [`Declaration`] that a line of [`section!`] stands for.
 macro_rules! declaration {
-    ($field:ident, [$($doc:literal)*], [$($default:literal)?], [$($range:literal)?]) => {
+    ($field:ident, [$($doc:literal)*], [$($default:literal)?], [$($range:literal)?], [$($owner:ident)?]) => {
         $crate::key::Declaration {
             name: $crate::field::key_name(stringify!($field)),
             about: concat!($($doc, "\n"),*),
             default: concat!($($default)?),
             range: $crate::field::declaration!(@range $($range)?),
+            owner: $crate::field::declaration!(@owner $($owner)?),
         }
     };
+    (@owner) => { $crate::Owner::Cluster };
+    (@owner $owner:ident) => { $crate::Owner::$owner };
     (@range) => { None };
     (@range $range:literal) => { Some($range) };
 }

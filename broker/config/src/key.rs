@@ -1,5 +1,7 @@
 //! Key metadata, from which the reference page is generated.
 
+use crate::Owner;
+
 /// A declared key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
@@ -13,6 +15,8 @@ pub struct Key {
     pub range: Option<String>,
     /// The description.
     pub about: String,
+    /// Whether its value is one node's or the cluster's.
+    pub owner: Owner,
 }
 
 /// A field of a section as declared.
@@ -22,6 +26,7 @@ pub(crate) struct Declaration {
     pub(crate) about: &'static str,
     pub(crate) default: &'static str,
     pub(crate) range: Option<&'static str>,
+    pub(crate) owner: Owner,
 }
 
 /// Why keys need a restart, by prefix. The first match applies.

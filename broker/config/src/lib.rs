@@ -31,6 +31,7 @@ mod locations;
 mod node;
 mod origin;
 mod overrides;
+mod owner;
 mod protection;
 mod read;
 mod reference;
@@ -48,10 +49,8 @@ pub mod value;
 mod warnings;
 
 pub use access_lists::AccessLists;
-pub use apply::ApplyPlan;
-pub use changes::{
-    CHANGES_FILE, Change, Changes, Scope, is_account_key, is_at_or_below, is_node_key,
-};
+pub use apply::{ApplyFile, ApplyPlan, NoSettings};
+pub use changes::{CHANGES_FILE, Change, Changes, Scope, is_account_key, is_at_or_below};
 pub use check::has_port;
 pub use config::{
     API_ADDRESS_FILE, API_KEY_FILE, Config, EXAMPLE, Loaded, keys, load, load_changed,
@@ -68,12 +67,12 @@ pub use key::{Key, is_for_new_connections, is_reloadable, restart_reason};
 pub use limits::KEYS_MAX;
 pub use origin::Origin;
 pub use overrides::Override;
-pub use protection::ended_protection;
+pub use owner::Owner;
+pub use protection::{Affected, Loss, PROTECTION_FILE, Protection, ended_protection};
 pub use read::{open_regular, read_bytes, read_regular_text, read_text, text_of};
 pub use reference::reference_page;
-pub use restore::{PresentSettings, RestoreMode, RestorePlan, access_files};
+pub use restore::{ArchivedAccess, RestoreMode, RestorePlan, access_files};
 pub use secrets::{REDACTED, for_viewer, is_masked, redacted, restore_secrets, scrubbed};
 pub use section::*;
 pub use snapshot::FileSnapshot;
 pub use streams::{check_stream_name, key_expression, stream_key};
-pub use tls::{check_tls_kept, is_written};

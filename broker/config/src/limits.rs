@@ -4,7 +4,7 @@
 //! So [`LimitCheck`] reads every included file first, and inlines it if it needs decoding, or if that keeps its
 //! meaning, so that its fields can be grouped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -61,6 +61,8 @@ pub(crate) struct LimitCheck {
     substitutions: Vec<Substitution>,
     /// The names in substitutions that are not optional.
     required: Vec<String>,
+    /// The paths of the lists that the text only appends to.
+    appended: BTreeSet<Vec<String>>,
 }
 
 struct Substitution {
@@ -116,6 +118,16 @@ impl LimitCheck {
         let mut check = Self::default();
         check.document(text, origin, folder)?;
         Ok(check.required)
+    }
+
+    /// The paths of the lists that `text` and its includes append to with `+=`, and never assign.
+    pub(crate) fn appended_lists(
+        text: &str,
+        (origin, folder): (&Origin, &Path),
+    ) -> Result<BTreeSet<Vec<String>>, Finding> {
+        let mut check = Self::default();
+        check.document(text, origin, folder)?;
+        Ok(check.appended)
     }
 
     /// Parses and walks one text; also whether it includes a file that must be inlined.
@@ -218,6 +230,11 @@ impl LimitCheck {
         let AstNode::Include { path, is_file, .. } = &mut field.value else {
             let outer = self.path.len();
             self.descend(&field.key, &here)?;
+            if !field.append {
+                self.appended.remove(&self.path);
+            } else if !self.sizes.contains_key(&self.path) {
+                self.appended.insert(self.path.clone());
+            }
             let needs_inlining = self.value(&mut field.value, origin, folder)?;
             self.path.truncate(outer);
             fields.push(field);
@@ -232,7 +249,13 @@ impl LimitCheck {
         (*path, *is_file) = (named.display().to_string(), true);
         let substitutions = self.substitutions.len();
         let (mut content, mut needs_inlining, mut can_be_inlined) = (Vec::new(), false, true);
-        for file in read::included(&named) {
+        let files = read::included(&named);
+        // The file may hold the ACL, so a forgotten mount must not read like an empty one.
+        if files.is_empty() {
+            let why = format!("the included file {} is missing", named.display());
+            return Err(Finding::new(&here, why));
+        }
+        for file in files {
             match self.include(&file, &here)? {
                 (Some(AstNode::Object { fields, .. }), needs) => {
                     content.extend(fields);
@@ -244,8 +267,7 @@ impl LimitCheck {
         // Inside an object, the substitutions of an included file are relative to that object.
         can_be_inlined &= self.path.is_empty() || self.substitutions.len() == substitutions;
         match (needs_inlining, can_be_inlined) {
-            // The resolver reports a required file that is missing.
-            (false, true) if content.is_empty() || !are_disjoint(&content) => fields.push(field),
+            (false, true) if !are_disjoint(&content) => fields.push(field),
             (false, false) => fields.push(field),
             (_, true) => fields.extend(content),
             (true, false) => {

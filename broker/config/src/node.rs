@@ -76,6 +76,15 @@ impl Node {
         path.iter().try_fold(self, |node, name| node.field(name))
     }
 
+    /// Like [`Self::at`], to change the value.
+    pub(crate) fn at_mut(&mut self, path: &[String]) -> Option<&mut Self> {
+        path.iter()
+            .try_fold(self, |node, name| match &mut node.content {
+                Content::Object(fields) => fields.get_mut(name),
+                Content::List(_) | Content::Scalar(_) => None,
+            })
+    }
+
     /// The field of an object.
     pub(crate) fn field(&self, name: &str) -> Option<&Self> {
         match &self.content {

@@ -12,7 +12,9 @@ use std::sync::Arc;
 
 use crate::document::{self, Source};
 use crate::node::Node;
-use crate::{CHANGES_FILE, Changes, Finding, LoadError, Origin, limits};
+use crate::{
+    CHANGES_FILE, Changes, Finding, LoadError, Loaded, Origin, PROTECTION_FILE, Protection, limits,
+};
 
 /// Bytes of a text file other than the configuration itself. More: refused.
 const TEXT_BYTES_MAX: usize = 1 << 30;
@@ -99,13 +101,42 @@ impl Changes {
     }
 }
 
+impl Protection {
+    /// Reads the protection that the broker of a data directory has last had; empty if that is not known.
+    #[must_use]
+    pub fn read(data_dir: impl AsRef<Path>) -> Self {
+        let content = std::fs::read(data_dir.as_ref().join(PROTECTION_FILE));
+        Self::parse(&content.unwrap_or_default()).unwrap_or_default()
+    }
+}
+
+impl Loaded {
+    /// Checks that a start with this configuration ends none of the broker's last protection by omission.
+    ///
+    /// # Errors
+    ///
+    /// See [`Protection::check_written_out`].
+    pub fn check_protection_kept(&self) -> Result<(), String> {
+        let last = Protection::read(&self.config.node.data_dir);
+        last.check_written_out(&self.config, &self.values)
+    }
+}
+
 /// The tree of the file at `path` and of what it includes.
 pub(crate) fn file(
     path: &Path,
     environment: &BTreeMap<String, String>,
 ) -> Result<Node, Vec<Finding>> {
     let (main, _) = source(path).map_err(|finding| vec![finding])?;
-    document::parse(&main, environment, &|path| {
+    tree_of(&main, environment)
+}
+
+/// Like [`file()`], for one that has been read.
+pub(crate) fn tree_of(
+    main: &Source,
+    environment: &BTreeMap<String, String>,
+) -> Result<Node, Vec<Finding>> {
+    document::parse(main, environment, &|path| {
         source(path).ok().map(|(included, _)| included.text)
     })
 }

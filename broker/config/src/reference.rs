@@ -3,7 +3,7 @@
 use core::fmt::Write as _;
 
 use crate::value::{ByteCount, Interval, Value as _};
-use crate::{Key, keys, restart_reason};
+use crate::{Key, Owner, keys, restart_reason};
 
 const AUTHENTICATOR: &str = "authentication[].";
 const ACL_SOURCE: &str = "authorization.sources[].";
@@ -30,6 +30,8 @@ mqtt {
 include \"site.conf\"
 ```
 
+An included file must exist.
+
 An environment variable overrides the file: `SKEIN__MQTT__MAX_PACKET_SIZE=16MB` means
 `mqtt.max_packet_size = 16MB`. Two underscores separate the parts of a key, names are read in lower
 case, and the value is HOCON too; a value that is not valid HOCON, such as `skein@host`, is taken as a string.
@@ -46,7 +48,8 @@ In a key, `<name>` or `<id>` is a name that you choose and `[]` is an item of a 
 Bytes take the units `B`, `KB` (1,024 bytes), `MB` and `GB`. Durations take `ms`, `s`, `m`, `h`, `d` and `w`, as in `1h30m`.
 A duration without a unit is in milliseconds, and causes a warning. Nonzero expiry times, retention periods, lifetimes and `cluster.recover_after` need a unit.
 A key that takes a PEM file also takes [the PEM text](listeners.md#inline-certificates).
-A [change](operating.md#configuration-changes) applies while the broker runs, unless the key is marked **Restart**.
+A [change](configuring.md) applies while the broker runs, unless the key is marked **Restart**.
+A key belongs to the cluster, unless it is marked **[Node](configuring.md#node-settings-and-cluster-settings)**.
 
 ## Configuration limits
 
@@ -124,6 +127,11 @@ fn write_row(page: &mut String, key: &Key) {
         .map_or_default(|range| format!("; {range}"));
     let applies = restart_reason(&key.path).map(|reason| format!(" **Restart:** {reason}"));
     let applies = applies.unwrap_or_default();
+    let owner = match key.owner {
+        Owner::Cluster => "",
+        Owner::Node => " **Node.**",
+        Owner::NodeOrCluster => " **Node**, but one value can be set for all.",
+    };
     let Key {
         path, kind, about, ..
     } = key;
@@ -133,7 +141,7 @@ fn write_row(page: &mut String, key: &Key) {
         .replace(&ByteCount::kind(), "bytes");
     writeln!(
         page,
-        "| `{path}` | {default} | {kind}{range} | {about}{applies} |"
+        "| `{path}` | {default} | {kind}{range} | {about}{owner}{applies} |"
     )
     .expect("a string takes everything");
 }

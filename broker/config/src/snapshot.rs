@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::document::{self, Source};
-use crate::json::json;
 use crate::limits::LimitCheck;
 use crate::node::{Content, Node};
 use crate::{Finding, LoadError, Origin, read};
@@ -49,10 +48,9 @@ impl FileSnapshot {
         Ok(Self(Some(wrap_single_authenticator(tree))))
     }
 
-    /// The values as JSON text, with their secrets, for [`Self::parse`].
-    #[must_use]
-    pub fn into_json(self) -> String {
-        self.0.map_or_else(String::new, |it| json(it).to_string())
+    /// The value at `path`.
+    pub(crate) fn at(&self, path: &[String]) -> Option<&Node> {
+        self.0.as_ref()?.at(path)
     }
 
     /// Reads `file`; without one, the snapshot is empty.
@@ -66,7 +64,7 @@ impl FileSnapshot {
 }
 
 /// Makes a single authenticator, as EMQX allows it, a list of one.
-fn wrap_single_authenticator(mut tree: Node) -> Node {
+pub(crate) fn wrap_single_authenticator(mut tree: Node) -> Node {
     if let Content::Object(fields) = &mut tree.content
         && let Some(chain) = fields.get_mut("authentication")
         && matches!(chain.content, Content::Object(_))

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::node::{Content, Form, Node, Scalar};
+use crate::protection::{Affected, Safeguard};
 use crate::value::Verify;
-use crate::{Config, DatabaseConfig, Document, Effective, LdapConfig, Loaded, Origin};
+use crate::{Config, DatabaseConfig, Document, Effective, LdapConfig, Origin};
 
 /// The sections whose clients of other servers may have a switch for TLS. The others have only URLs.
 const CLIENT_SECTIONS: [&str; 4] = ["authentication", "authorization", "connectors", "gateway"];
@@ -24,19 +25,12 @@ const ADDRESS_FIELDS: [&str; 2] = ["server", "url"];
 /// Writing this key as empty allows plain HTTP on a remote address.
 pub(crate) const API_CERTIFICATE: &str = "api.ssl_options.certfile";
 
+/// The key that turns on TLS between nodes.
+pub(crate) const CLUSTER_AUTHORITY: &str = "cluster.tls.cacertfile";
+
 /// Why an API is refused or warned about, after its `api.bind`.
 pub(crate) const API_EXPOSED: &str = "is a remote address without HTTPS, so API keys and passwords travel in clear text; \
     set `api.ssl_options.certfile` and `keyfile`, or write `api.ssl_options.certfile = \"\"` if a proxy or the network protects them";
-
-/// A setting that turns TLS or the verification of certificates on.
-struct Switch {
-    /// What it protects. Unlike the key of a list item, this is the same when the list changes.
-    subject: String,
-    key: String,
-    is_on: bool,
-    /// The value that turns it off.
-    off: &'static str,
-}
 
 /// Turns TLS on for each client that has a CA file or a certificate, unless its switch is written.
 ///
@@ -97,9 +91,8 @@ fn decides(address: &str) -> bool {
     parts.is_some_and(|(scheme, _)| DECIDING_SCHEMES.contains(&scheme))
 }
 
-/// Whether `values` set `key` explicitly. It may be a field of a document.
-#[must_use]
-pub fn is_written(values: &[Effective], key: &str) -> bool {
+/// Whether `values` set `key` explicitly. It may be a list, or a field of a document.
+pub(crate) fn is_written(values: &[Effective], key: &str) -> bool {
     let has_key = |value: &Effective| match key.strip_prefix(&value.path) {
         Some("") => true,
         Some(field) if field.starts_with('.') => {
@@ -107,7 +100,12 @@ pub fn is_written(values: &[Effective], key: &str) -> bool {
             let found = document.pointer(&field.replace('.', "/"));
             found.is_some_and(|it| !it.is_null())
         }
-        Some(_) | None => false,
+        // The items of a list stand for it.
+        None => value
+            .path
+            .strip_prefix(key)
+            .is_some_and(|it| it.starts_with('[')),
+        Some(_) => false,
     };
     let mut written = values.iter().filter(|it| it.origin != Origin::Default);
     written.any(has_key)
@@ -120,58 +118,25 @@ pub(crate) fn is_api_exposed(config: &Config) -> bool {
     api.enable && !is_local && api.ssl_options.certfile.is_empty()
 }
 
-/// Checks that a change from `before` to `after` turns off TLS or certificate verification only with keys that it names.
-///
-/// # Errors
-///
-/// Names the first other key, and how to turn it off.
-pub fn check_tls_kept(
-    before: &Config,
-    after: &Loaded,
-    is_named: impl Fn(&str) -> bool,
-) -> Result<(), String> {
-    if is_api_exposed(&after.config)
-        && !is_api_exposed(before)
-        && !is_written(&after.values, API_CERTIFICATE)
-    {
-        return Err(format!("`api.bind` {API_EXPOSED}"));
-    }
-    let mut was_on = BTreeMap::new();
-    for switch in switches(before) {
-        *was_on.entry(switch.subject).or_insert(true) &= switch.is_on;
-    }
-    let is_dropped =
-        |it: &Switch| !it.is_on && was_on.get(&it.subject) == Some(&true) && !is_named(&it.key);
-    match switches(&after.config).into_iter().find(is_dropped) {
-        Some(Switch { key, off, .. }) => Err(format!(
-            "this would turn off `{key}` without naming it; keep its value, or first set it to `{off}` if that is intended"
-        )),
-        None => Ok(()),
-    }
-}
-
-impl Switch {
-    /// A switch whose key always stands for the same subject.
-    fn new(key: String, is_on: bool, off: &'static str) -> Self {
-        Self {
-            subject: key.clone(),
-            key,
-            is_on,
-            off,
-        }
-    }
-}
-
-fn switches(config: &Config) -> Vec<Switch> {
+/// The settings that turn TLS or the verification of certificates on.
+pub(crate) fn safeguards(config: &Config) -> Vec<Safeguard> {
     let has_authority = !config.cluster.tls.cacertfile.is_empty();
-    let key = "cluster.tls.cacertfile".to_owned();
-    let mut all = vec![Switch::new(key, has_authority, "\"\"")];
+    let mut all = vec![
+        switch(CLUSTER_AUTHORITY.to_owned(), has_authority, "\"\""),
+        Safeguard {
+            effect: "TLS ends for the API: `api.bind` is a remote address without HTTPS, so API keys and passwords travel in clear text".to_owned(),
+            ..switch(API_CERTIFICATE.to_owned(), !is_api_exposed(config), "\"\"")
+        },
+    ];
     for listener in &config.listeners.0 {
         let Some(tls) = &listener.ssl_options else {
             continue;
         };
         let path = listener.tls_path();
-        let switch = |name: &str, is_on, off| Switch::new(format!("{path}.{name}"), is_on, off);
+        let switch = |name: &str, is_on, off| Safeguard {
+            affected: Affected::Clients,
+            ..switch(format!("{path}.{name}"), is_on, off)
+        };
         let verifies = tls.verify == Verify::Peer;
         all.push(switch("verify", verifies, "verify_none"));
         if verifies {
@@ -183,25 +148,44 @@ fn switches(config: &Config) -> Vec<Switch> {
         }
     }
     for (path, it) in config.authenticators() {
-        let kind = format!("{:?}", it.backend);
+        let kind = it.backend.to_string();
         all.extend(of_backend(&path, &kind, &it.database, &it.ldap));
     }
     for (index, it) in config.authorization.sources.iter().enumerate() {
-        let path = format!("authorization.sources[{index}]");
-        let kind = format!("{:?}", it.r#type);
+        let (path, kind) = (
+            format!("authorization.sources[{index}]"),
+            it.r#type.to_string(),
+        );
         all.extend(of_backend(&path, &kind, &it.database, &it.ldap));
     }
-    let connectors = config.connectors.0.values().map(|it| &**it);
-    all.extend(connectors.filter_map(of_connector));
+    all.extend(config.connectors.0.values().map(|it| of_connector(it)));
     all
 }
 
+/// A safeguard whose key always stands for the same subject.
+fn switch(key: String, is_on: bool, off: &'static str) -> Safeguard {
+    Safeguard {
+        subject: key.clone(),
+        is_on,
+        effect: format!("TLS or its verification ends: `{key}` is turned off"),
+        affected: Affected::Others,
+        part_of: None,
+        key,
+        off,
+    }
+}
+
 /// The switches of the authenticator or ACL source at `path`.
-fn of_backend(path: &str, kind: &str, database: &DatabaseConfig, ldap: &LdapConfig) -> [Switch; 2] {
+fn of_backend(
+    path: &str,
+    kind: &str,
+    database: &DatabaseConfig,
+    ldap: &LdapConfig,
+) -> [Safeguard; 2] {
     let list = path.split('[').next().unwrap_or_default();
-    let switch = |name: &str, server: &str, is_on| Switch {
+    let switch = |name: &str, server: &str, is_on| Safeguard {
         subject: format!("{list} {kind} {name} {server}"),
-        ..Switch::new(format!("{path}.{name}"), is_on, "false")
+        ..switch(format!("{path}.{name}"), is_on, "false")
     };
     let has_tls = ldap.starttls || decides(&ldap.url);
     [
@@ -210,11 +194,18 @@ fn of_backend(path: &str, kind: &str, database: &DatabaseConfig, ldap: &LdapConf
     ]
 }
 
-/// The switch of a connector, unless its URL decides.
-fn of_connector(Document { path, value, .. }: &Document) -> Option<Switch> {
-    let mut addresses = ADDRESS_FIELDS.iter().filter_map(|it| value[*it].as_str());
-    if addresses.any(decides) {
-        return None;
+/// The switch of a connector, or its URL if that decides.
+fn of_connector(Document { path, value, .. }: &Document) -> Safeguard {
+    let subject = format!("{path} TLS");
+    let address = |name: &&'static str| Some((*name, value[*name].as_str()?));
+    let mut addresses = ADDRESS_FIELDS.iter().filter_map(address);
+    if let Some((name, url)) = addresses.find(|(_, url)| decides(url)) {
+        let key = format!("{path}.{name}");
+        return Safeguard {
+            subject,
+            effect: format!("TLS ends: `{key}` is plain HTTP"),
+            ..switch(key, !url.starts_with("http:"), "\"http://...\"")
+        };
     }
     let (field, options) = if path.starts_with("connectors.s3.") {
         ("transport_options.ssl", &value["transport_options"])
@@ -223,9 +214,8 @@ fn of_connector(Document { path, value, .. }: &Document) -> Option<Switch> {
     };
     let enable = &options["ssl"]["enable"];
     let is_on = *enable == true || *enable == "true";
-    Some(Switch::new(
-        format!("{path}.{field}.enable"),
-        is_on,
-        "false",
-    ))
+    Safeguard {
+        subject,
+        ..switch(format!("{path}.{field}.enable"), is_on, "false")
+    }
 }

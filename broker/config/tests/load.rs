@@ -127,7 +127,7 @@ fn an_included_file_is_named_with_its_line() {
     file("an_included", "site.conf", "\nmax_inflight = 7\n");
     let loaded = read(
         "an_included",
-        "mqtt {\n include \"site.conf\"\n max_receive = 8\n}\ninclude \"absent.conf\"",
+        "mqtt {\n include \"site.conf\"\n max_receive = 8\n}",
     )
     .unwrap();
     assert_eq!(loaded.config.mqtt.max_inflight, 7);
@@ -261,8 +261,9 @@ fn syntax_errors_are_reported_with_their_line() {
         ("a = \"open\nb = 1", "skein.conf:1: unterminated string"),
         (
             "include required(\"absent.conf\")",
-            "skein.conf:1: required include file not found",
+            "skein.conf:1: the included file",
         ),
+        ("\ninclude \"absent\"", "skein.conf:2: the included file"),
         ("[1]", "skein.conf: "),
     ];
     for (index, (text, start)) in starts.iter().enumerate() {

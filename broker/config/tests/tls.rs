@@ -1,6 +1,6 @@
 //! TLS and certificate verification are never off by omission, and no secret of a request is shown.
 
-use broker_config::{Changes, Effective, Export, Loaded, check_tls_kept, is_written};
+use broker_config::{Changes, Effective, Export, Loaded, Protection};
 
 use super::load::{errors, read};
 
@@ -82,7 +82,7 @@ fn a_listener_with_a_ca_file_must_check_certificates_or_passwords() {
 }
 
 #[test]
-fn a_change_must_name_what_it_turns_off() {
+fn a_file_must_name_what_it_turns_off() {
     let listener = format!("listeners.ssl.a.ssl_options {{ {SERVER}\n@ }}");
     let verified = listener.replace('@', "verify = verify_peer, cacertfile = ca\n@");
     for (text, on, off) in [
@@ -119,10 +119,10 @@ fn a_change_must_name_what_it_turns_off() {
         ),
     ] {
         let load = |setting: &str| read("tls-kept", &text.replace('@', setting)).unwrap();
-        let before = load(on).config;
+        let before = Protection::of(&load(on).config);
         let check = |setting: &str| {
             let after = load(setting);
-            check_tls_kept(&before, &after, |key| is_written(&after.values, key))
+            before.check_written_out(&after.config, &after.values)
         };
         assert_eq!((check(on), check(off)), (Ok(()), Ok(())), "{text}");
         assert!(check("").is_err(), "{text}");
@@ -147,7 +147,7 @@ actions.http.a {connector = a, parameters {path = "/hush", body = "token=hush"}}
 authentication = [{backend = http, http {url = "https://a", headers.x-team = hush}}]
 "#;
     let loaded = read("tls-shown", text).unwrap();
-    let export = Export::of(&loaded.written, &Changes::default(), []).unwrap();
+    let export = Export::of(&loaded.written, &Changes::default(), [], false).unwrap();
     assert_eq!(export.secrets.len(), 5);
     let shown = loaded.values.iter().map(Effective::masked);
     let shown: String = shown.map(|it| it.text).collect();

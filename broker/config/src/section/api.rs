@@ -10,7 +10,7 @@ section! {
         /// Enable the REST API.
         enable: bool = "true",
         /// Listen address of the REST API. Health checks need no API key.
-        bind: Bind = "127.0.0.1:18083",
+        bind: Bind = "127.0.0.1:18083"; of Node,
         /// File of API keys, one per line: `name:secret[:role[@tenant][:scopes][:until]]`. `skein keys make` prints such lines with a hashed secret.
         /// The administrator key in the file `api.key` in `node.data_dir` works in addition.
         key_file: String = "",

@@ -25,9 +25,8 @@ section! {
         /// File of seed nodes: one host name or address with its port per line; `#` starts a comment. Reloaded when it changes. While it is
         /// missing or invalid, its last valid content applies.
         seeds_file: String = "",
-        /// How long new nodes wait for an existing cluster before they found one. At its first start, a node with seeds is not ready and refuses
-        /// clients until it has founded a cluster or copied the cluster's settings, users, ACL rules and bans. It founds none while no other
-        /// seed answers. `0s`: found a cluster and serve at once.
+        /// How long empty nodes wait for an existing cluster before they found one. They also wait until every seed has answered that it
+        /// is empty too. Until then they are not ready, and refuse clients. `0s`: found a cluster and serve at once.
         join_wait: Interval = "10s"; in "0s..1h",
         /// Compress traffic to other nodes with LZ4, which saves bandwidth and costs CPU time on both ends. Nodes may differ in this
         /// setting.

@@ -255,7 +255,7 @@ fn gateway(number: usize, node: Node, decoder: &mut Decoder) -> GatewayConfig {
     {
         node.content = Content::List(vec![node.clone()]);
     }
-    let declared = declaration!(authentication, [], [], []);
+    let declared = declaration!(authentication, [], [], [], []);
     let mut authentication: Vec<AuthenticationConfig> = Field::read(&declared, chain, decoder);
     let shared = ListenerGateway {
         number,

@@ -14,7 +14,7 @@ section! {
         enable: bool = "true",
         /// Listen address; port 0 picks a free port. `"0.0.0.0:1883"` accepts remote clients, which must authenticate by default. The usual
         /// port is 1883 for `tcp`, 8883 for `ssl`, 8083 for `ws`, 8084 for `wss` and 14567 for `quic`.
-        bind: ListenAddress = "127.0.0.1:1883",
+        bind: ListenAddress = "127.0.0.1:1883"; of NodeOrCluster,
         /// IP access rules. The first match decides, and the last rule must be for `all`. Denied connections are closed before any data is
         /// read. Behind a trusted proxy, the address that it reports counts. Unix socket clients count as `127.0.0.1`.
         access_rules: List<AccessRule> = "allow all",

@@ -31,7 +31,7 @@ section! {
         /// Log to files.
         enable: bool = "false",
         /// Path of the current log file; its directory is created if missing. Empty: `log/skein.log` in `node.data_dir`.
-        path: String = "",
+        path: String = ""; of NodeOrCluster,
         /// Size at which the log file is rotated. Rotated files get a numeric suffix, 1 for the newest. `infinity`: leave rotation to an
         /// external tool such as logrotate.
         rotation_size: Limit<ByteCount> = "50MB"; in "64KB..infinity",

@@ -15,7 +15,7 @@ section! {
         weight: u16 = "1"; in "1..100",
         /// This node's rack or availability zone. The replicas of a partition go to different racks where possible.
         rack: String = "",
-        /// `core` nodes store partitions, and up to five of them vote on the [cluster's configuration](cluster-management.md). A
+        /// `core` nodes store partitions, and up to five of them vote on the [cluster's configuration](configuring.md). A
         /// `replicant` does neither. Both accept clients alike.
         role: NodeRole = "core",
         /// Number of shards, the threads that serve clients. `auto`: one per CPU in `cpus` if that is set. Otherwise one per available CPU,

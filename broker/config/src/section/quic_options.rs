@@ -32,7 +32,7 @@ section! {
         migration: bool = "true",
         /// This node's server ID for a QUIC-LB load balancer: 1 to 8 bytes in hexadecimal, which connection IDs carry unencrypted. Empty:
         /// none. It cannot change while the listener is open.
-        server_id: String = "",
+        server_id: String = ""; of NodeOrCluster,
         /// Accept 0-RTT data from resuming clients. CONNECT is answered at once; later packets wait for the end of the handshake. A ticket
         /// allows 0-RTT once, on the node that issued it.
         early_data: bool = "false",

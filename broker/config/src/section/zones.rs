@@ -92,7 +92,7 @@ impl Field for ZonesConfig {
                         flapping_detect: section("flapping_detect", flapping, decoder),
                         limits: section("limits", limits, decoder),
                         durability: Field::read(
-                            &declaration!(durability, [], ["auto"], []),
+                            &declaration!(durability, [], ["auto"], [], []),
                             durability,
                             decoder,
                         ),
