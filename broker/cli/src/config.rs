@@ -104,7 +104,7 @@ fn diff(
         None => config_diff(broker, environment, out, errors),
     };
     match count {
-        Ok(1..) => Ok(Outcome::Refused),
+        Ok(1..) => outcome(Ok(()), errors).map(|_| Outcome::Refused),
         done => outcome(done.map(drop), errors),
     }
 }

@@ -3,13 +3,14 @@
 use std::io::Write;
 use std::path::Path;
 
-use broker_config::FileSnapshot;
-use serde_json::json;
+use broker_config::ApplyFile;
+use serde_json::{Map, json};
 
 use crate::BrokerArguments;
 use crate::broker::{Broker, CliError, parse_response, report};
 
-/// Sends `file` with its includes and variables resolved, and prints the result. Returns how many values differ.
+/// Sends `file` with its includes and variables resolved, and prints the result. Returns how many values differ,
+/// or wait for a restart.
 pub(crate) fn config_apply(
     arguments: &BrokerArguments,
     file: &Path,
@@ -18,10 +19,10 @@ pub(crate) fn config_apply(
     out: &mut dyn Write,
 ) -> Result<usize, CliError> {
     let environment: Vec<_> = environment.into_iter().collect();
-    let config = FileSnapshot::of(Some(file), environment.iter().cloned());
+    let config = ApplyFile::read(file, environment.iter().cloned());
     let config = config.map_err(|error| CliError::Refused(error.to_string()))?;
     let broker = Broker::of(arguments, environment)?.confirmed(is_confirmed);
-    let body = json!({"config": config.into_json(), "prune": prunes, "dry_run": is_dry_run});
+    let body = json!({"config": config.into_text(), "prune": prunes, "dry_run": is_dry_run});
     let response = broker.request("POST", "/api/v5/config/apply", &body.to_string())?;
     let applied = parse_response(&response)?;
     let differences = applied["differences"]
@@ -36,5 +37,7 @@ pub(crate) fn config_apply(
         }
     }
     report(&response, arguments.json, out)?;
-    Ok(differences.len())
+    let further = ["needs_restart", "other_differences"].map(|name| applied[name].as_object());
+    let further: usize = further.into_iter().flatten().map(Map::len).sum();
+    Ok(differences.len() + further)
 }

@@ -58,7 +58,9 @@ pub fn config_check(
             return Ok(Outcome::Refused);
         }
     };
-    let found = start_check(&loaded.config);
+    let mut found = start_check(&loaded.config);
+    let omitted = loaded.check_protection_kept().err().unwrap_or_default();
+    found.errors.extend(omitted.lines().map(str::to_owned));
     let file = file.display();
     for overridden in &loaded.overrides {
         writeln!(out, "{file}: warning: {overridden}")?;

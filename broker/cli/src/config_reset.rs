@@ -1,12 +1,12 @@
 //! `skein config reset KEY`, also when a change keeps the broker from starting.
 
 use std::fs;
-use std::io::{self, Write};
+use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use broker_config::{CHANGES_FILE, Changes};
+use broker_config::{CHANGES_FILE, Changes, PROTECTION_FILE, Protection};
 use serde_json::{Value, json};
 
 use crate::BrokerArguments;
@@ -36,7 +36,7 @@ pub(crate) fn config_reset(
         return result;
     }
     let config = broker.api.config.as_deref().or_else(default_config);
-    let Some(file) = reset_offline(config, key, environment)? else {
+    let Some(file) = reset_offline(config, (key, is_confirmed), environment)? else {
         return result;
     };
     let file = file.display();
@@ -53,10 +53,10 @@ pub(crate) fn config_reset(
 /// Removes a change from `changes.json` and returns its path. `None` if nothing was removed.
 fn reset_offline(
     config: Option<&Path>,
-    key: &str,
+    (key, is_confirmed): (&str, bool),
     environment: Vec<(String, String)>,
-) -> io::Result<Option<PathBuf>> {
-    let Ok(loaded) = local_config(config, environment) else {
+) -> Result<Option<PathBuf>, CliError> {
+    let Ok(loaded) = local_config(config, environment.clone()) else {
         return Ok(None);
     };
     let data_dir = &crate::broker::data_dir(&loaded.node.data_dir, config);
@@ -72,6 +72,21 @@ fn reset_offline(
     };
     if !changes.reset(&key) {
         return Ok(None);
+    }
+    // If the rest is invalid too, the start that follows its repair is guarded.
+    if let Ok(after) = broker_config::load_changed(config, &changes, environment) {
+        let last = Protection::read(data_dir);
+        let ended = last.losses(&after.config).into_iter().map(|it| it.effect);
+        let ended = ended.collect::<Vec<_>>().join("; ");
+        if !ended.is_empty() {
+            if !is_confirmed {
+                return Err(CliError::Refused(format!(
+                    "nothing is changed without confirmation: {ended}\nto confirm, add `--yes` to the command"
+                )));
+            }
+            let kept = last.kept_by(&after.config);
+            fs::write(data_dir.join(PROTECTION_FILE), kept.to_string())?;
+        }
     }
     // Write in place, so that the file keeps its owner.
     fs::write(&file, changes.to_string())?;

@@ -13,8 +13,8 @@ use anyhow::Context as _;
 use broker_config::Config;
 use broker_config::value::{Auto, Limit, NodeRole};
 use broker_control::{
-    CLUSTER_STATE, ClusterStart, ClusterTls, Control, Discovery, JoinGate, Secret, random_bytes,
-    write_private,
+    CLUSTER_STATE, ClusterStart, ClusterTls, Control, Discovery, DynamicAccess, JoinGate, Secret,
+    random_bytes, write_private,
 };
 use cluster_link::{FeatureLevel, KeyFile, NodeId};
 use shard_runtime::{ClusterPorts, ClusterSettings, ReplicatedMode, SharedTls};
@@ -32,6 +32,9 @@ pub(crate) const MAP_ID: &str = "partition-map-id";
 /// Exists in the data directory from a node's first start until it admits clients, so that a restart does not end the wait.
 const JOINING: &str = ".joining";
 
+/// The content of [`JOINING`] if the node had users, bans or ACL rules before.
+const HAS_USERS: &[u8] = b"has users\n";
+
 /// Exists from when a damaged table of users, bans or ACL rules is set aside until another node has sent its own.
 const COPYING: &str = ".copying";
 
@@ -43,8 +46,8 @@ pub(crate) struct Membership {
     addresses: (SocketAddr, Option<SocketAddr>),
     certificates: Option<SharedTls>,
     ticket_keys: TicketKeyring,
-    /// Whether it waits for the cluster's settings.
-    is_joining: bool,
+    /// Whether it has not run as a cluster node before.
+    is_first_start: bool,
     /// Whether it runs only to find out if other nodes can replace its damaged store.
     pub(crate) is_damaged: bool,
     replication: ReplicatedMode,
@@ -75,6 +78,7 @@ pub(crate) async fn prepare(
     let bind = address::bind(&config.cluster)?;
     let addresses = (bind, address::advertised(&config.cluster, bind)?);
     upgrade::check_peers(config, &keys, certificates.cluster()).await?;
+    let is_first_start = !Path::new(&config.node.data_dir).join(CONSENSUS).exists();
     broker_control::prepare_to_join(config.node.data_dir.as_ref()).context("`node.data_dir`")?;
     let file = Path::new(&config.node.data_dir).join("node");
     let identity =
@@ -87,7 +91,7 @@ pub(crate) async fn prepare(
         ticket_keys: certificates.ticket_keys(),
         replication,
         is_damaged,
-        is_joining: is_joining(config).context("`node.data_dir`")?,
+        is_first_start,
     }))
 }
 
@@ -118,18 +122,6 @@ const fn recover_after(config: &Config) -> Option<Duration> {
         Auto::Of(Limit::At(delay)) => Some(delay.0),
         Auto::Of(Limit::Infinity) => Some(Duration::MAX),
     }
-}
-
-/// Whether this node has seeds, and has yet to get the cluster's settings.
-fn is_joining(config: &Config) -> std::io::Result<bool> {
-    if discovery(config) == Discovery::default() || config.cluster.join_wait.0.is_zero() {
-        return Ok(false);
-    }
-    let data_dir = Path::new(&config.node.data_dir);
-    if !data_dir.join(CONSENSUS).exists() {
-        write_private(&data_dir.join(JOINING), b"")?;
-    }
-    Ok(data_dir.join(JOINING).exists())
 }
 
 /// Returns when the shards admit clients: see [`Control::until_joined`].
@@ -196,15 +188,26 @@ impl Membership {
         Secret::of_cluster(self.keys.seed)
     }
 
-    /// Closed if this node must wait for the cluster's settings, or has a damaged store.
-    pub(crate) fn gate(&self, config: &Config) -> JoinGate {
-        if is_copying(config) {
-            JoinGate::closed_until_copied()
-        } else if self.is_joining || self.is_damaged {
-            JoinGate::closed()
-        } else {
-            JoinGate::default()
+    /// Closed if this node must wait for the cluster's settings, or has a damaged store. `dynamic` must not have its bootstrap
+    /// users yet, which every new node has.
+    pub(crate) fn gate(
+        &self,
+        config: &Config,
+        dynamic: &DynamicAccess,
+    ) -> std::io::Result<JoinGate> {
+        let marker = Path::new(&config.node.data_dir).join(JOINING);
+        let waits =
+            discovery(config) != Discovery::default() && !config.cluster.join_wait.0.is_zero();
+        // Later the database may hold a partial copy.
+        if waits && self.is_first_start && !marker.exists() {
+            write_private(&marker, if dynamic.is_unused() { b"" } else { HAS_USERS })?;
         }
+        Ok(match fs::read(marker).ok().filter(|_| waits) {
+            _ if is_copying(config) => JoinGate::closed_until_copied(),
+            Some(content) if content == HAS_USERS => JoinGate::closed_with_users(),
+            None if !self.is_damaged => JoinGate::default(),
+            Some(_) | None => JoinGate::closed(),
+        })
     }
 
     /// The cluster settings for the shards.
@@ -254,7 +257,6 @@ impl Membership {
                 Auto::Auto => FeatureLevel::LATEST,
                 Auto::Of(level) => FeatureLevel(level),
             },
-            waits_for_seeds: !config.cluster.join_wait.0.is_zero(),
             keys: self.keys.keys,
             tls: tls(config, self.certificates),
             ticket_keys: self.ticket_keys,

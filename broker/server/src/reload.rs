@@ -23,7 +23,9 @@ use std::sync::Arc;
 use anyhow::{Context as _, anyhow};
 use broker_access::PolicyDiff;
 use broker_api::{Accounts, Keys};
-use broker_config::{Changes, Config, Effective, FileSnapshot, Loaded, NodeConfig, TenantsConfig};
+use broker_config::{
+    Changes, Config, Effective, FileSnapshot, Loaded, NodeConfig, Protection, TenantsConfig,
+};
 use broker_control::{
     BrokerHandle, ConfigAction, Control, MemoryAllowance, ReloadRequest, WebhookTargets,
 };
@@ -36,6 +38,7 @@ use tracing::{info, warn};
 
 use self::changes_file::ChangesFile;
 pub(crate) use self::engine_settings::EngineSettings;
+use self::protection::ProtectionRecord;
 use self::report::{Report, changed_listeners};
 use self::watcher::Watcher;
 use crate::access::Access;
@@ -56,6 +59,8 @@ pub(crate) struct Reload {
     file: Option<PathBuf>,
     /// The values at startup.
     started: Arc<[Effective]>,
+    started_config: Arc<Config>,
+    protection: ProtectionRecord,
     /// The configured log level, which a temporary override may hide.
     log_level: String,
     /// The file as of the last reload. Run-time changes build on this, not on later edits.
@@ -111,12 +116,15 @@ impl Reload {
             &loaded.written,
             &loaded.overrides,
         );
+        let config = Arc::new(loaded.config.clone());
         Self {
             file: file.map(Path::to_owned),
             started: loaded.values.as_slice().into(),
+            started_config: Arc::clone(&config),
+            protection: ProtectionRecord::new(&config),
             log_level: loaded.config.log.level.to_string(),
             written: loaded.written.clone(),
-            config: Arc::new(loaded.config.clone()),
+            config,
             engine,
             broker: None,
             access,
@@ -220,7 +228,7 @@ impl Reload {
             ..config
         };
         let applied = self.broker.as_ref().map(BrokerHandle::config);
-        let mut notes = broker_config::ended_protection(&self.config, &config);
+        let mut notes = Vec::new();
         notes.extend(telemetry::unapplied(&self.config, &config));
         let report = Report {
             changed: changed_listeners(&self.config, &config),
@@ -310,29 +318,33 @@ impl Reload {
         let loaded = tokio::task::spawn_blocking(load).await?;
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         self.check_feature_level(&loaded.config)?;
-        let is_named = |key: &str| broker_config::is_written(&loaded.values, key);
-        broker_config::check_tls_kept(&self.config, &loaded, is_named)
-            .map_err(anyhow::Error::msg)?;
-        let stream_warnings = self.check_streams(&loaded.config).await?;
+        let last = &self.protection.last;
+        let written_out = last.check_written_out(&loaded.config, &loaded.values);
+        written_out.map_err(anyhow::Error::msg)?;
+        let mut notes = self.check_streams(&loaded.config).await?;
+        let catalog = self.integration.prepare(&loaded.config, None).await;
+        let catalog = catalog.map_err(anyhow::Error::msg)?;
+        let risks = self
+            .risks(&loaded.config, (&catalog, false), Vec::new())
+            .await;
         let (overrides, warnings) = (loaded.overrides.clone(), loaded.warnings.clone());
-        let mut report = Box::pin(self.apply(loaded, None, Reread::Always, control)).await?;
-        report.notes.extend(stream_warnings);
+        notes.extend(overrides.iter().map(ToString::to_string));
+        notes.extend(warnings.iter().map(ToString::to_string));
+        notes.extend(settings_warnings(&loaded.config).await);
+        notes.extend(catalog.warnings());
+        let applied = self.apply(loaded, (catalog, false), Reread::Always, control);
+        let mut report = Box::pin(applied).await?;
         startup_log::config_warnings(&overrides, &warnings);
-        report
-            .notes
-            .extend(overrides.iter().map(ToString::to_string));
-        report
-            .notes
-            .extend(warnings.iter().map(ToString::to_string));
+        report.notes.extend(notes);
+        report.risks = risks;
         Ok(report)
     }
 
-    /// Applies a configuration, or fails without applying it. `prepared` is its compiled data
-    /// integration catalog, if the caller has built it already, and whether the change is explicit.
+    /// Applies a configuration with its compiled data integration catalog, or fails without applying it.
     async fn apply(
         &mut self,
         loaded: Loaded,
-        prepared: Option<(Catalog, bool)>,
+        (catalog, is_explicit): (Catalog, bool),
         reread: Reread,
         control: &Control,
     ) -> anyhow::Result<Report> {
@@ -344,13 +356,9 @@ impl Reload {
             overrides,
             ..
         } = loaded;
+        let protection = Protection::of(&config);
         let (config, mut report) = self.reconcile(config, &values)?;
         let api_keys = self.read_keys(&config, reread)?;
-        let catalog = match prepared {
-            Some(prepared) => Ok(prepared),
-            None => (self.integration.prepare(&config, None).await).map(|it| (it, false)),
-        };
-        let (catalog, is_explicit) = catalog.map_err(anyhow::Error::msg)?;
         let accounts = Accounts::read(&config)?;
         telemetry::check_exporters(&config)?;
         let webhooks = self.read_webhooks(&config, reread)?;
@@ -382,6 +390,7 @@ impl Reload {
         self.api_keys.live.set_access_lists(access_lists);
         self.certificates = certificates;
         (self.config, self.written) = (Arc::new(config), written);
+        self.protection.set(protection);
         access.control.set_tenant_limits(&self.config.tenants);
         self.replace_access(access, control).await;
         if let Some(api_keys) = api_keys {
@@ -398,7 +407,8 @@ impl Reload {
         data_dir::record_access(&self.config.node.data_dir, &self.written, &overrides);
         control.set_overrides(overrides);
         control.set_pending_config(&report.needs_restart, &values);
-        control.set_config(changes::effective_values(&self.started, values));
+        let values = changes::effective_values(&self.started, values);
+        control.set_config(Arc::clone(&self.config), values);
         Ok(report)
     }
 
@@ -493,6 +503,13 @@ impl Reload {
         changed?;
         Ok(bound)
     }
+}
+
+/// The warnings about the settings, from a blocking thread, because they read files.
+async fn settings_warnings(config: &Config) -> Vec<String> {
+    let config = config.clone();
+    let found = tokio::task::spawn_blocking(move || crate::warnings::of_settings(&config));
+    found.await.unwrap_or_default()
 }
 
 /// Changes the log's outputs on a blocking thread.

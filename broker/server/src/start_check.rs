@@ -5,13 +5,14 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use broker_config::value::HostPort;
-use broker_config::{Config, Effective};
+use broker_config::{Config, Listener, ListenerKind};
 
+use crate::config_check::check_local;
 use crate::{access, cluster, cores, logging, telemetry, transports};
 
-/// Lists problems with the CPUs, addresses, files and zones that only startup uses. `started` holds
-/// the running broker's values, so that its own ports do not count as busy.
-pub(crate) fn check(config: &Config, started: &[Effective]) -> Vec<String> {
+/// Lists problems with the CPUs, addresses, files and zones that only startup uses. `started` is
+/// the running broker's configuration, so that its own ports do not count as busy.
+pub(crate) fn check(config: &Config, started: Option<&Config>) -> Vec<String> {
     let mut problems = check_without_access(config, started);
     let files = access::check_files(config).err();
     problems.extend(files.map(|problem| format!("{problem:#}")));
@@ -19,18 +20,19 @@ pub(crate) fn check(config: &Config, started: &[Effective]) -> Vec<String> {
 }
 
 /// Like [`check`], without the ACL and ban files, which can be large.
-pub(crate) fn check_without_access(config: &Config, started: &[Effective]) -> Vec<String> {
+pub(crate) fn check_without_access(config: &Config, started: Option<&Config>) -> Vec<String> {
     // Each key may reuse only its own port.
-    let held = |key: &str| {
-        let value = started.iter().find(|value| value.path == key)?;
-        value.text.trim_matches('"').parse().ok()
-    };
+    let held_api = started.map(|it| it.api.bind.0);
+    let held_cluster = started.and_then(|it| match it.cluster.bind {
+        HostPort::Address(address) => Some(address),
+        HostPort::Name(..) => None,
+    });
     let cores = cores::assign(config, &shard_runtime::available_cores());
     let cluster = cluster::keys(config).and_then(|keys| {
         // A host name is not resolved here: that could block the control thread.
         match (keys, &config.cluster.bind) {
             (Some(_), HostPort::Address(address)) => {
-                check_bindable("cluster.bind", *address, held("cluster.bind"))
+                check_bindable("cluster.bind", *address, held_cluster)
             }
             _ => Ok(()),
         }
@@ -41,13 +43,34 @@ pub(crate) fn check_without_access(config: &Config, started: &[Effective]) -> Ve
         logging::check(&config.log, Path::new(&config.node.data_dir)),
         telemetry::check(config),
         cluster,
-        api.map_or(Ok(()), |it| {
-            check_bindable("api.bind", it, held("api.bind"))
-        }),
+        api.map_or(Ok(()), |it| check_bindable("api.bind", it, held_api)),
         transports::check_api_and_cluster(config),
     ];
     let problems = checks.into_iter().filter_map(Result::err);
     problems.map(|problem| format!("{problem:#}")).collect()
+}
+
+/// Checks that the listeners of `next` can bind the addresses that those of `running` do not have.
+pub(crate) fn check_new_addresses(running: &Config, next: &Config) -> anyhow::Result<()> {
+    let address = |it: &Listener| it.config.bind.internet();
+    let held: Vec<_> = running.listening().filter_map(address).collect();
+    for listener in next.listening() {
+        let Some(new) = address(listener).filter(|it| !held.contains(it)) else {
+            continue;
+        };
+        let key = format!("{}.bind", listener.path());
+        // A stopped listener keeps its UDP socket for its last clients.
+        let is_udp = matches!(
+            listener.kind,
+            ListenerKind::Quic | ListenerKind::Udp | ListenerKind::Dtls
+        );
+        if is_udp || held.iter().any(|it| it.port() == new.port()) {
+            check_local(&key, new)?;
+        } else {
+            check_bindable(&key, new, None)?;
+        }
+    }
+    Ok(())
 }
 
 /// Checks that `address` can be bound once the broker has released the address that it holds for `key`.
@@ -82,7 +105,7 @@ mod tests {
             let settings = settings.filter_map(|setting| setting.split_once('='));
             let settings = settings.map(|(key, value)| (format!("SKEIN__{key}"), value.to_owned()));
             let config = broker_config::load(None, settings).unwrap().config;
-            check(&config, &[])
+            check(&config, None)
         };
         let other = TcpListener::bind("127.0.0.1:0").unwrap();
         let taken = format!("API__BIND={}", other.local_addr().unwrap());

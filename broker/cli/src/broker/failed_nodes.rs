@@ -1,6 +1,6 @@
 //! Collects the nodes that failed to respond during a command.
 
-use core::cell::RefCell;
+use core::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
@@ -10,10 +10,13 @@ use ureq::http::HeaderMap;
 thread_local! {
     /// Reasons by node. A command makes many requests, and warns once.
     static FAILED: RefCell<BTreeMap<String, String>> = const { RefCell::new(BTreeMap::new()) };
+    /// Whether a change is not in force on a node that is up.
+    static IS_PARTIAL: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Remembers the nodes that a response names.
 pub(super) fn note(headers: &HeaderMap) {
+    IS_PARTIAL.set(IS_PARTIAL.get() || headers.contains_key("skein-partial"));
     let header = headers.get("skein-failed-nodes");
     let nodes =
         header.and_then(|header| serde_json::from_slice::<Vec<Value>>(header.as_bytes()).ok());
@@ -22,6 +25,11 @@ pub(super) fn note(headers: &HeaderMap) {
             ["node", "reason"].map(|name| failure[name].as_str().unwrap_or_default().to_owned());
         FAILED.with_borrow_mut(|failed| failed.insert(node, reason));
     }
+}
+
+/// Whether a change of this command is not in force on a node that is up.
+pub(super) fn is_partial() -> bool {
+    IS_PARTIAL.take()
 }
 
 /// Prints a warning for each failed node, and clears the list.

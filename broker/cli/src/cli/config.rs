@@ -9,7 +9,7 @@ use super::{ApiArguments, BrokerArguments, MigrateArguments};
 /// Subcommands of `skein config`.
 #[derive(Debug, Subcommand)]
 pub enum ConfigCommand {
-    /// Apply FILE to a running broker or cluster as one version, or not at all
+    /// Apply FILE to a running broker or cluster as one version: on all live nodes, or on none
     Apply {
         /// Configuration file; its includes and environment variables are resolved here
         file: PathBuf,
@@ -19,7 +19,7 @@ pub enum ConfigCommand {
         /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,
-        /// Confirm a change that ends authentication or the ACL
+        /// Confirm a change that ends protection, cuts off stored users or deletes messages
         #[arg(long)]
         yes: bool,
         /// The target broker.
@@ -31,8 +31,8 @@ pub enum ConfigCommand {
         /// Configuration file
         file: PathBuf,
     },
-    /// Compare a running broker's values with FILE, or else with its own configuration file; exit code 1 if they differ, or if a run-time
-    /// change overrides the file
+    /// Compare a running broker's values with FILE, or else with its own configuration file; exit code 1 if they differ, if a value
+    /// waits for a restart, or if a run-time change overrides the file
     Diff {
         /// Show what `config apply FILE` would change; without it, what a reload or restart would
         file: Option<PathBuf>,
@@ -45,7 +45,8 @@ pub enum ConfigCommand {
     },
     /// Print an example configuration file, with every setting commented out
     Example,
-    /// Print a running broker's configuration, with its run-time changes, as one file; environment variables stand for the secrets
+    /// Print a running broker's configuration, with its run-time changes, as one file; environment variables stand for the
+    /// secrets, and a node's name and addresses are included only with --node
     Export(ConfigExportArguments),
     /// Print a running broker's value of KEY, or all values of a section with their origins
     Get {
@@ -76,7 +77,7 @@ pub enum ConfigCommand {
         /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,
-        /// Confirm a change that ends authentication or the ACL
+        /// Confirm a change that ends protection, cuts off stored users or deletes messages
         #[arg(long)]
         yes: bool,
         /// The target broker.
@@ -94,7 +95,7 @@ pub enum ConfigCommand {
         /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,
-        /// Confirm a change that ends authentication or the ACL
+        /// Confirm a change that ends protection, cuts off stored users or deletes messages
         #[arg(long)]
         yes: bool,
         /// The target broker.
@@ -111,7 +112,7 @@ pub enum ConfigCommand {
         /// Show the result without changing anything
         #[arg(long)]
         dry_run: bool,
-        /// Confirm a change that ends authentication or the ACL
+        /// Confirm a change that ends protection, cuts off stored users or deletes messages
         #[arg(long)]
         yes: bool,
         /// The target broker.

@@ -1,30 +1,37 @@
-//! Configuration changes in a cluster: validated here, committed through `broker_consensus`, and confirmed by every node.
+//! Configuration changes in a cluster: checked by every live node, committed through `broker_consensus`, and confirmed by
+//! every node. If one then fails to apply it, the change is undone.
 //!
 //! The receiver of [`reload::ReloadRequest`]s validates and applies the values. A standalone broker, or a change for one
 //! node, needs only that step.
 
+mod check;
 mod confirmation;
 mod history;
 mod joining;
+mod standing;
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, RwLock};
 
-use broker_config::{Scope, is_at_or_below, is_node_key};
+use axum::Router;
+use broker_config::{Owner, Scope, is_at_or_below};
 use broker_consensus::{Applied, Consensus, ProposeError, State, Values};
 use serde::Serialize;
 use tokio::sync::{Mutex, Notify, oneshot, watch};
 use tokio::time::{Instant, sleep};
+use tracing::info;
 
-pub(crate) use self::confirmation::routes;
+use self::check::Answer;
 pub(crate) use self::history::read_changes;
 pub use self::history::{NodeHistory, changes_of, values_of};
 pub(crate) use self::joining::{initial_state, until_joined};
 use super::reload::{self, ConfigAction, ConfigChange, SharedConfig};
+use super::risks::Risks;
 use super::state::Shared;
-use crate::cluster::Cluster;
+use crate::clock::wall_time;
+use crate::cluster::{Cluster, MemberView};
 
 /// How long a change is retried when it conflicts with concurrent ones.
 const CONTENTION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,6 +48,21 @@ pub struct Changed {
     pub message: String,
     /// The nodes on which it is not in force.
     pub failed_nodes: Vec<NodeFailure>,
+    /// Whether one of those nodes is up. The others take the change when they return.
+    pub is_partial: bool,
+    /// The keys whose values wait for a restart, each with the names of the nodes. Another node names only those of earlier changes.
+    pub needs_restart: BTreeMap<String, Vec<String>>,
+    /// The keys that get another value on the other nodes, by the node's name.
+    pub differing: BTreeMap<String, Vec<String>>,
+}
+
+impl Changed {
+    fn add_pending(&mut self, node: &str, keys: Vec<String>) {
+        for key in keys {
+            let nodes = self.needs_restart.entry(key).or_default();
+            nodes.push(node.to_owned());
+        }
+    }
 }
 
 /// A node that did not respond, or failed a request.
@@ -79,6 +101,10 @@ pub(crate) struct Configuration {
     pub(crate) access_digests: RwLock<BTreeMap<String, u64>>,
     /// The keys of the node's own run-time changes.
     pub(crate) own_keys: RwLock<Vec<(String, Scope)>>,
+    /// Whether the node has started without a value of its cluster that needs a start.
+    pub(crate) is_restart_due: watch::Sender<bool>,
+    /// The Unix time of the start, in milliseconds.
+    started_ms: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -97,7 +123,41 @@ impl Configuration {
             retry: Notify::new(),
             access_digests: RwLock::default(),
             own_keys: RwLock::default(),
+            is_restart_due: watch::Sender::default(),
+            started_ms: wall_time().0,
         }
+    }
+
+    /// Asks for a restart, for the values of these keys.
+    fn restart_for(&self, keys: &[String]) {
+        if !self.is_restart_due.send_replace(true) {
+            let keys = keys.join(", ");
+            info!(
+                code = "config_needs_start",
+                keys, "This node restarts to take the cluster's settings"
+            );
+        }
+    }
+
+    /// Waits for the attempt to apply this version, or a later one.
+    async fn reached(&self, lineage: u64, version: u64) -> Option<Attempt> {
+        let is_reached = |attempt: &Option<Attempt>| {
+            attempt.as_ref().is_some_and(|it| {
+                it.applied.lineage == lineage && it.applied.state.version >= version
+            })
+        };
+        let mut attempts = self.attempt.subscribe();
+        attempts.wait_for(is_reached).await.ok()?.clone()
+    }
+
+    /// Whether `next` has versions that this node would have started with, had it been a running member when they were made.
+    fn has_missed(&self, next: &Applied) -> bool {
+        let attempt = self.attempt.borrow();
+        attempt.as_ref().is_none_or(|Attempt { applied, .. }| {
+            let history = next.state.history().map(|(revision, _)| revision);
+            let mut new = history.take_while(|it| it.version > applied.state.version);
+            applied.lineage != next.lineage || new.any(|it| it.at_ms < self.started_ms)
+        })
     }
 
     /// Whether `next` follows from the configuration in force without a rollback.
@@ -125,6 +185,13 @@ impl Configuration {
                     || (is_same_version && applied.state.partitions.is_some())
             })
     }
+}
+
+/// The routes on which other nodes ask about the configuration, with the API as fallback.
+pub(crate) fn routes(shared: Arc<Shared>, api: Router) -> Router {
+    let routes = check::route(Arc::clone(&shared)).merge(standing::route(Arc::clone(&shared)));
+    let routes = routes.merge(confirmation::route(shared));
+    routes.fallback_service(api)
 }
 
 /// Applies every committed state, until the runtime shuts down.
@@ -165,7 +232,14 @@ async fn apply(
         change,
         is_explicit: shared.configuration.is_explicit(&applied),
     });
+    let configuration = &shared.configuration;
+    let pending = shared.pending_keys();
     let result = reload::request(&shared.reload, action).await;
+    let mut keys = shared.pending_keys();
+    keys.retain(|key| !pending.contains(key) && Owner::of(key) != Owner::Node);
+    if !keys.is_empty() && configuration.has_missed(&applied) {
+        configuration.restart_for(&keys);
+    }
     let (version, error) = (applied.state.version, result.clone().err());
     let alarm = error.as_ref().map(|error| {
         format!(
@@ -175,11 +249,8 @@ async fn apply(
         )
     });
     shared.alarms.set_external(ALARM, alarm);
-    shared.access.dynamic.gate.set_failed(error.is_some());
-    shared
-        .configuration
-        .attempt
-        .send_replace(Some(Attempt { applied, error }));
+    let attempt = Attempt { applied, error };
+    configuration.attempt.send_replace(Some(attempt));
     result
 }
 
@@ -188,8 +259,12 @@ pub(crate) async fn change(
     shared: &Arc<Shared>,
     mut change: ConfigChange,
 ) -> Result<Changed, ChangeError> {
-    let is_about_node =
-        change.restores.is_none() && change.values.keys().all(|key| is_node_key(key));
+    let is_about_node = change.restores.is_none()
+        && change.unchanged_keys.is_none()
+        && change
+            .values
+            .keys()
+            .all(|key| Owner::of(key) == Owner::Node);
     let cluster = shared.cluster.get().filter(|cluster| !cluster.has_left());
     if let Some(cluster) = cluster.filter(|_| !change.is_node_only && !is_about_node) {
         return Box::pin(change_cluster(shared, cluster, &change)).await;
@@ -197,10 +272,12 @@ pub(crate) async fn change(
     change.is_node_only |= shared.cluster.get().is_some();
     let message = reload::request(&shared.reload, ConfigAction::Change(change)).await;
     shared.configuration.retry.notify_one();
-    Ok(Changed {
+    let mut changed = Changed {
         message: message.map_err(ChangeError::Refused)?,
         ..Changed::default()
-    })
+    };
+    changed.add_pending(&shared.node().name, shared.pending_keys());
+    Ok(changed)
 }
 
 async fn change_cluster(
@@ -222,25 +299,18 @@ async fn change_cluster(
     // Before the lock, so that requests without a majority don't wait for each other.
     let mut latest = consensus.latest().await.map_err(unavailable)?;
     let (changing, started) = (configuration.changing.lock().await, Instant::now());
-    let (applied, message) = loop {
+    let ((applied, message), answers) = loop {
         latest = consensus.applied().unwrap_or(latest);
-        check_overlap(
-            &latest.state,
-            seen.unwrap_or_default(),
-            change,
-            &shared.node().name,
-        )?;
-        let (message, values) = plan(shared, &latest, change)
-            .await
-            .map_err(ChangeError::Refused)?;
+        let node = shared.node().name;
+        check_overlap(&latest.state, seen.unwrap_or_default(), change, &node)?;
+        let (message, values, answers) = prepare((shared, cluster), &latest, change).await?;
         if change.is_dry_run {
-            return Ok(Changed {
-                message,
-                ..Changed::default()
-            });
+            let (changed, _) =
+                confirmation::outcome((shared, cluster), None, change, answers).await;
+            return Ok(Changed { message, ..changed });
         }
         match commit(shared, consensus, (&latest, values), change).await {
-            Ok(result) => break result?,
+            Ok(result) => break (result?, answers),
             Err(ProposeError::Outdated) if started.elapsed() < CONTENTION_TIMEOUT => {
                 latest = consensus.latest().await.map_err(unavailable)?;
             }
@@ -257,11 +327,102 @@ async fn change_cluster(
         }
     };
     drop(changing);
-    let failed_nodes = confirmation::failed_nodes(shared, cluster, &applied, change).await;
-    Ok(Changed {
-        message,
-        failed_nodes,
-    })
+    let outcome = confirmation::outcome((shared, cluster), Some(&applied), change, answers);
+    let (changed, broken) = outcome.await;
+    if broken.is_empty() {
+        return Ok(Changed { message, ..changed });
+    }
+    let result = match Box::pin(undo((shared, cluster), &latest, change)).await {
+        Some(true) => "the change is undone".to_owned(),
+        Some(false) => "the change is undone, though not yet on every node".to_owned(),
+        None => format!("version {} could not be undone", applied.state.version),
+    };
+    let broken = broken.join("; ");
+    Err(ChangeError::Refused(format!(
+        "{result}, because not every node can apply it: {broken}"
+    )))
+}
+
+/// Validates a change on all live nodes, and checks that its risks are confirmed. Returns what it would do on this node, the
+/// values that would follow, and the answers of the others.
+async fn prepare(
+    (shared, cluster): (&Shared, &Cluster),
+    base: &Applied,
+    change: &ConfigChange,
+) -> Result<(String, Values, Vec<(MemberView, Answer)>), ChangeError> {
+    let planned = plan(shared, base, change).await;
+    let (mut message, (values, own)) = planned.map_err(ChangeError::Refused)?;
+    let answers = check::ask_all(cluster, (base, &values), change).await;
+    let mut risks = Risks::default();
+    risks.add(&shared.node().name, own);
+    check::gather(cluster, &answers, &mut risks)?;
+    if !change.is_confirmed && !change.is_dry_run {
+        risks.check_none().map_err(ChangeError::Refused)?;
+    }
+    for line in risks.lines() {
+        message.push_str("\nwarning: ");
+        message.push_str(&line);
+    }
+    Ok((message, values, answers))
+}
+
+/// Gives the keys that `change` has changed after `base` their former values, unless a later version has set them.
+/// Returns whether they are in force on all live nodes.
+async fn undo(
+    (shared, cluster): (&Shared, &Cluster),
+    base: &Applied,
+    change: &ConfigChange,
+) -> Option<bool> {
+    let undo = ConfigChange {
+        by: change.by.clone(),
+        at: change.at.clone(),
+        restores: Some(base.state.version),
+        is_confirmed: true,
+        ..ConfigChange::default()
+    };
+    let (changing, started) = (shared.configuration.changing.lock().await, Instant::now());
+    let applied = loop {
+        let latest = cluster.consensus.latest().await.ok()?;
+        let history = latest.state.history();
+        let mut keys = Vec::new();
+        // The oldest comes last.
+        let new: Vec<_> = history
+            .take_while(|it| it.0.version > base.state.version)
+            .collect();
+        for (index, (_, changed)) in new.into_iter().rev().enumerate() {
+            let changed: Vec<_> = changed.collect();
+            if index == 0 {
+                keys = changed;
+            } else {
+                keys.retain(|key| !changed.contains(key));
+            }
+        }
+        let mut values = latest.state.values.clone();
+        for key in keys {
+            values.remove(key);
+            values.extend(
+                base.state
+                    .values
+                    .get(key)
+                    .map(|it| (key.clone(), it.clone())),
+            );
+        }
+        match commit(shared, &cluster.consensus, (&latest, values), &undo).await {
+            Err(ProposeError::Outdated) if started.elapsed() < CONTENTION_TIMEOUT => {}
+            result => break result.ok()?.ok()?.0,
+        }
+    };
+    drop(changing);
+    // The reply follows when the others have their former values too.
+    let members = cluster
+        .view()
+        .members
+        .into_iter()
+        .filter(MemberView::is_expected);
+    let members = members.map(|it| (it, Answer::Unknown)).collect();
+    let (undone, _) =
+        confirmation::outcome((shared, cluster), Some(&applied), &undo, members).await;
+    Some(!undone.is_partial)
 }
 
 /// Refuses to replace a list or an object that another node has changed since the request read it at version `seen`.
@@ -300,12 +461,12 @@ fn check_overlap(
     Ok(())
 }
 
-/// Validates a change on this node. Returns what it would do, and the values that would follow.
+/// Validates a change on this node. Returns what it would do, the values that would follow, and their risks.
 async fn plan(
     shared: &Shared,
     base: &Applied,
     change: &ConfigChange,
-) -> Result<(String, Values), String> {
+) -> Result<(String, (Values, Risks)), String> {
     let restored = change.restored_values(&base.state)?;
     let values = restored.unwrap_or_else(|| base.state.values.clone());
     let (planned, values_planned) = oneshot::channel();

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use broker_config::{Effective, Export, is_account_key};
+use broker_config::{Effective, Export, FileSnapshot, is_account_key};
 use broker_consensus::{Revision, Values};
 use tokio::sync::{mpsc, oneshot};
 
+use super::risks::Risks;
 use crate::access::AccessChain;
 
 /// A request to the owner of the configuration.
@@ -24,14 +25,17 @@ pub enum ConfigAction {
     Apply(SharedConfig),
     /// Change the node's own values.
     Change(ConfigChange),
-    /// Send back the configuration as one file.
-    Export(oneshot::Sender<Export>),
+    /// Validate the values that another node proposes for the cluster, and send back their risks on this one and the keys
+    /// that would change.
+    Check(SharedConfig, oneshot::Sender<(Risks, Vec<String>)>),
+    /// Send back the configuration as one file; if the flag is set, with the values that belong to this node.
+    Export(bool, oneshot::Sender<Export>),
     /// Send back the values that a change would lead to, without applying it.
     Load(ConfigChange, oneshot::Sender<LoadedValues>),
     /// Send back the access chain that a change would lead to, without applying it.
     LoadAccess(ConfigChange, oneshot::Sender<AccessChain>),
-    /// Validate a change to the cluster's values, and send back the resulting values.
-    Plan(SharedConfig, oneshot::Sender<Values>),
+    /// Validate a change to the cluster's values, and send back the resulting values and their risks on this node.
+    Plan(SharedConfig, oneshot::Sender<(Values, Risks)>),
     /// Reload the configuration.
     Read,
     /// Close and reopen the named listener, without changing the configuration.
@@ -47,10 +51,9 @@ pub struct LoadedValues {
     pub effective: Vec<Effective>,
     /// As they were written, with their secrets.
     pub written: serde_json::Value,
+    /// The node's configuration file, as of the last reload.
+    pub file: FileSnapshot,
 }
-
-/// The start of the refusal of a change that needs [`ConfigChange::is_confirmed`].
-pub const UNCONFIRMED: &str = "nothing is changed without confirmation: ";
 
 /// An atomic change of configuration values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,8 +73,10 @@ pub struct ConfigChange {
     pub restores: Option<u64>,
     /// With `restores`: also restore dashboard users and API keys, even revoked ones.
     pub restores_accounts: bool,
-    /// Whether it may end authentication or the ACL.
+    /// Whether it may have [`Risks`].
     pub is_confirmed: bool,
+    /// If it applies a file, the keys of that file which it need not set. They must be in force like the others.
+    pub unchanged_keys: Option<Vec<String>>,
 }
 
 impl ConfigChange {

@@ -4,6 +4,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::io;
 
+use cluster_link::link::Introduction;
 use cluster_link::{FeatureLevel, LevelMismatch, NodeId, TooOld};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -127,7 +128,8 @@ impl Cluster {
         Err(error)
     }
 
-    async fn join_address(&self, address: SocketAddr) -> Result<Joined, JoinError> {
+    /// The node at `address`, if it is another one of this cluster.
+    pub(super) async fn identify(&self, address: SocketAddr) -> Result<Introduction, JoinError> {
         let own = &self.nodes.own;
         if address == own.address {
             return Err(JoinError::Own(address));
@@ -167,6 +169,11 @@ impl Cluster {
         if other.has_left {
             return Err(JoinError::HasLeft(address));
         }
+        Ok(other)
+    }
+
+    async fn join_address(&self, address: SocketAddr) -> Result<Joined, JoinError> {
+        let (own, other) = (&self.nodes.own, self.identify(address).await?);
         if other.levels.supported < FeatureLevel::OLDEST {
             let own = own.level.release.version.clone();
             let too_old = TooOld::Release { own, other: None };

@@ -4,7 +4,6 @@ mod file;
 pub(super) mod services;
 
 use core::net::SocketAddr;
-use core::sync::atomic::Ordering;
 use core::time::Duration;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -13,6 +12,7 @@ use std::sync::Arc;
 use broker_consensus::next_tick;
 use tokio::net::lookup_host;
 use tokio::sync::{mpsc, watch};
+use tokio::task::spawn_blocking;
 use tokio::time::Instant as TokioInstant;
 use tracing::warn;
 
@@ -38,6 +38,31 @@ pub struct Discovery {
     pub services: Vec<String>,
     /// A file of names or addresses with ports, each on a line of its own.
     pub file: Option<PathBuf>,
+}
+
+impl Discovery {
+    /// The names and addresses that all sources give now.
+    ///
+    /// # Errors
+    ///
+    /// If a source fails or is empty: it then says nothing about the other nodes.
+    pub(super) async fn names(self) -> Result<Vec<String>, String> {
+        let mut names = self.seeds;
+        if let Some(path) = self.file {
+            let listed = spawn_blocking(move || read_seeds(&path)).await;
+            let listed = listed.map_err(|error| error.to_string()).flatten();
+            let listed = listed.map_err(|why| format!("`cluster.seeds_file`: {why}"))?;
+            if listed.is_empty() {
+                return Err("`cluster.seeds_file` names no node".to_owned());
+            }
+            names.extend(listed);
+        }
+        for service in &self.services {
+            let found = services::look_up(service).await;
+            names.extend(found.map_err(|error| format!("{service}: {error}"))?);
+        }
+        Ok(names)
+    }
 }
 
 /// The configured sources, and the addresses joined manually since startup.
@@ -91,13 +116,6 @@ impl SeedResolver {
     pub(super) async fn run(mut self, found: mpsc::Sender<Vec<SocketAddr>>) {
         loop {
             let addresses = self.look_up().await;
-            // A source that has named no node yet says nothing about the others.
-            let is_only_seed = self.unresolved.is_empty()
-                && self.file.as_ref().is_none_or(|it| !it.seeds().is_empty())
-                && addresses.iter().all(|it| *it == self.nodes.own.address);
-            self.nodes
-                .is_only_seed
-                .store(is_only_seed, Ordering::Relaxed);
             if found.send(addresses).await.is_err() || !self.until_due().await {
                 return;
             }

@@ -54,7 +54,8 @@ impl Reload {
         applied.api.keys = config.api.keys;
         applied.dashboard.users = config.dashboard.users;
         control.set_overrides(overrides);
-        control.set_config(changes::effective_values(&self.started, values));
+        let values = changes::effective_values(&self.started, values);
+        control.set_config(Arc::clone(&self.config), values);
         // Last, so that a full disk does not keep a revoked key alive.
         self.changes_file.write(changes)
     }

@@ -46,13 +46,17 @@ pub(super) fn check_not_overridden(
     Ok(())
 }
 
-/// The warnings about the values that `request` sets, and about the access control of the file that they override.
+/// The warnings about the values that `request` sets, or all if it applies a file, and about the access control of the file that they override.
 pub(super) fn warnings(request: &ConfigChange, loaded: &Loaded) -> Vec<String> {
     let origin = Origin::Change {
         by: request.by.as_str().into(),
         at: request.at.as_str().into(),
     };
-    let own = loaded.warnings.iter().filter(|it| it.origin == origin);
+    let is_file = request.unchanged_keys.is_some();
+    let own = loaded
+        .warnings
+        .iter()
+        .filter(|it| is_file || it.origin == origin);
     let overridden = loaded.overrides.iter().filter(|it| {
         it.is_access_control() && (request.restores.is_some() || affects(request, &it.changed_key))
     });
@@ -174,7 +178,7 @@ pub(super) fn describe_file_error(error: &LoadError) -> String {
 }
 
 /// The wanted keys that were added, removed or changed.
-fn differing(
+pub(super) fn differing(
     before: &[Effective],
     after: &[Effective],
     is_wanted: fn(&str) -> bool,

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use anyhow::{anyhow, bail};
-use broker_config::{Change, Changes, FileSnapshot, KEYS_MAX, Scope, is_at_or_below, is_node_key};
+use broker_config::{Change, Changes, FileSnapshot, KEYS_MAX, Owner, Scope, is_at_or_below};
 use broker_control::{ConfigChange, NodeHistory, SharedConfig, changes_of};
 
 /// The scope of a single broker's changes.
@@ -185,7 +185,7 @@ impl Layers {
         for (key, change) in &mut restored.0 {
             match self.own.0.get(key) {
                 Some(present) if present.value == change.value => change.scope = present.scope,
-                _ if is_node_key(key) => change.scope = Scope::Node,
+                _ if Owner::of(key) == Owner::Node => change.scope = Scope::Node,
                 _ => {}
             }
         }
@@ -202,24 +202,29 @@ fn entries(request: &ConfigChange, scope: Scope) -> anyhow::Result<Vec<(String, 
     if request.values.len() > KEYS_MAX {
         bail!("more than {KEYS_MAX} keys are changed at once");
     }
-    let entry = |(key, value): (&String, &Option<String>)| {
+    let mut entries = Vec::new();
+    for (key, value) in &request.values {
         let key = Changes::key(key).ok_or_else(|| anyhow!("`{key}` is not a valid key"))?;
         if key == DATA_DIR_KEY {
             bail!("`{DATA_DIR_KEY}` can't be changed while the broker runs");
         }
-        let change = value.clone().map(|value| Change {
-            value,
-            by: request.by.clone(),
-            at: request.at.clone(),
-            scope: if is_node_key(&key) {
-                Scope::Node
-            } else {
-                scope
-            },
-        });
-        Ok((key, change))
-    };
-    request.values.iter().map(entry).collect()
+        let Some(mut value) = value.clone() else {
+            entries.push((key, None));
+            continue;
+        };
+        let own = Owner::take_node_values(&key, &mut value);
+        for (key, value) in [(key, value)].into_iter().chain(own) {
+            let is_own = Owner::of(&key) == Owner::Node;
+            let change = Change {
+                value,
+                by: request.by.clone(),
+                at: request.at.clone(),
+                scope: if is_own { Scope::Node } else { scope },
+            };
+            entries.push((key, Some(change)));
+        }
+    }
+    Ok(entries)
 }
 
 #[cfg(test)]

@@ -1,21 +1,107 @@
-//! The confirmation of a change that ends authentication or the ACL.
+//! The one guard of all changes: what would end protection or delete acknowledged messages.
 
-use anyhow::bail;
-use broker_config::{Config, ended_protection};
-use broker_control::{ConfigChange, UNCONFIRMED};
+use std::fs;
+use std::path::{Path, PathBuf};
 
-/// Refuses a request that ends access control, unless it is confirmed or a dry run.
-pub(super) fn check_confirmed(
-    request: &ConfigChange,
-    before: &Config,
-    after: &Config,
-) -> anyhow::Result<()> {
-    if request.is_confirmed || request.is_dry_run {
-        return Ok(());
+use broker_config::{Affected, Changes, Config, Loss, PROTECTION_FILE, Protection};
+use broker_control::{ConfigChange, Risks, write_private};
+use broker_integration::Catalog;
+
+use super::Reload;
+use super::layers::Layers;
+
+/// The protection of the last configuration, and its record in the data directory, which the next start compares with.
+pub(super) struct ProtectionRecord {
+    path: PathBuf,
+    pub(super) last: Protection,
+}
+
+impl ProtectionRecord {
+    pub(super) fn new(config: &Config) -> Self {
+        let record = Self {
+            path: Path::new(&config.node.data_dir).join(PROTECTION_FILE),
+            last: Protection::of(config),
+        };
+        record.restore();
+        record
     }
-    let ended = ended_protection(before, after);
-    if !ended.is_empty() {
-        bail!("{UNCONFIRMED}{}", ended.join("; "));
+
+    pub(super) fn set(&mut self, next: Protection) {
+        self.last = next;
+        self.restore();
     }
-    Ok(())
+
+    /// Records only what `next` keeps, so that the broker can start again at any step of a change.
+    pub(super) fn narrow(&self, next: &Config) {
+        self.write(&self.last.kept_by(next));
+    }
+
+    /// Undoes [`Self::narrow`].
+    pub(super) fn restore(&self) {
+        self.write(&self.last);
+    }
+
+    fn write(&self, protection: &Protection) {
+        let content = protection.to_string().into_bytes();
+        if fs::read(&self.path).ok().as_ref() != Some(&content)
+            && write_private(&self.path, &content).is_err()
+        {
+            // An outdated record could refuse the next start.
+            _ = fs::remove_file(&self.path);
+        }
+    }
+}
+
+impl Reload {
+    /// The risks of `next` on this node. Only an explicit change deletes buffers at once. `more` are further losses.
+    pub(super) async fn risks(
+        &self,
+        next: &Config,
+        (catalog, is_explicit): (&Catalog, bool),
+        more: Vec<Loss>,
+    ) -> Risks {
+        let mut losses = self.protection.last.losses(next);
+        let more: Vec<_> = more.into_iter().filter(|it| !losses.contains(it)).collect();
+        losses.extend(more);
+        let mut risks = Risks {
+            discards: self.integration.discards(catalog, is_explicit),
+            ..Risks::default()
+        };
+        if let Some(broker) = &self.broker {
+            let streams = next.stream_definitions();
+            risks
+                .discards
+                .extend(broker.stream_discards(&streams).await);
+            if losses.iter().any(|it| it.affected == Affected::Clients) {
+                risks.clients = Some(broker.snapshot().await.gauges().live_connections);
+            }
+        }
+        let users = self.access.control.dynamic.users.len();
+        let describe = |Loss { effect, affected }| match affected {
+            Affected::StoredUsers => (users > 0).then(|| format!("{users} {effect}")),
+            Affected::Clients | Affected::Others => Some(effect),
+        };
+        risks.ended = losses.into_iter().filter_map(describe).collect();
+        risks
+    }
+
+    /// What a change of the node's own values hides of the cluster's values that the node has yet to apply. `changes` are
+    /// those before and after `request`.
+    pub(super) async fn hidden_losses(
+        &self,
+        request: &ConfigChange,
+        changes: [&Changes; 2],
+    ) -> Vec<Loss> {
+        let Some(latest) = self.unapplied.as_ref().filter(|_| request.is_node_only) else {
+            return Vec::new();
+        };
+        let [before, after] = changes.map(|it| Layers::of_node(it, Some(latest)).merged());
+        match (
+            self.load_snapshot(before).await,
+            self.load_snapshot(after).await,
+        ) {
+            (Ok(before), Ok(after)) => Protection::of(&before.config).losses(&after.config),
+            (Err(_), _) | (_, Err(_)) => Vec::new(),
+        }
+    }
 }

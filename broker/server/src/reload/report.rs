@@ -1,6 +1,7 @@
 //! What a reload or a change of the configuration has done.
 
 use broker_config::{Config, Listener};
+use broker_control::Risks;
 
 /// The result of a reload or change.
 #[derive(Debug, Default)]
@@ -9,6 +10,10 @@ pub(super) struct Report {
     pub(super) changed: Vec<String>,
     /// Overridden values of the file, likely mistakes, and effects on stored messages. Each gets a line.
     pub(super) notes: Vec<String>,
+    /// What needs confirmation. Each gets a line.
+    pub(super) risks: Risks,
+    /// The keys that would get another value, in order; only for a dry run.
+    pub(super) differing: Vec<String>,
     /// Keys that need a restart.
     pub(super) needs_restart: Vec<String>,
     /// The changed keys that do not reach connected clients.
@@ -55,8 +60,8 @@ impl core::fmt::Display for Report {
         if let Some(pending_edits) = &self.pending_edits {
             write!(f, "; {pending_edits}")?;
         }
-        self.notes
-            .iter()
-            .try_for_each(|note| write!(f, "\nwarning: {note}"))
+        let risks = self.risks.lines();
+        let mut notes = risks.iter().chain(&self.notes);
+        notes.try_for_each(|note| write!(f, "\nwarning: {note}"))
     }
 }

@@ -34,7 +34,10 @@ impl Reload {
         control: &Control,
     ) -> Result<String, String> {
         // Like a start, these take what the cluster has committed or the files say, which may revoke access.
-        self.is_budgeted = !matches!(action, ConfigAction::Apply(_) | ConfigAction::Read);
+        self.is_budgeted = !matches!(
+            action,
+            ConfigAction::Apply(_) | ConfigAction::Check(..) | ConfigAction::Read
+        );
         let is_reload = matches!(action, ConfigAction::Read);
         let report = match action {
             ConfigAction::Apply(config) => {
@@ -43,7 +46,12 @@ impl Reload {
             ConfigAction::Change(change) if change.is_dry_run => {
                 return text(Box::pin(self.change_values(&change, control)).await);
             }
-            ConfigAction::Export(sender) => return send(self.export().await, sender),
+            ConfigAction::Check(config, sender) => {
+                return send(Box::pin(self.check_shared(config)).await, sender);
+            }
+            ConfigAction::Export(is_for_node, sender) => {
+                return send(self.export(is_for_node).await, sender);
+            }
             ConfigAction::Load(change, sender) => {
                 return send(self.load_values(change).await, sender);
             }
@@ -69,6 +77,11 @@ impl Reload {
             ConfigAction::Read => self.begin_reload().reload(control).await,
             ConfigAction::Restart(name) => self.begin_reload().restart(&name, control).await,
         };
+        self.conclude(report, is_reload)
+    }
+
+    /// Logs the result of a request that may have changed something, and tells the service manager.
+    fn conclude(&self, report: anyhow::Result<Report>, is_reload: bool) -> Result<String, String> {
         let unusable = self.unusable_certificates();
         let outcome = text(report.map(|mut report| {
             report.notes.extend(unusable.iter().cloned());
@@ -130,6 +143,7 @@ impl Reload {
             loaded.map(|loaded| LoadedValues {
                 effective: loaded.values,
                 written: written_values(&file, &changes, environment()),
+                file,
             })
         };
         let loaded = tokio::task::spawn_blocking(load).await?;
@@ -140,9 +154,9 @@ impl Reload {
         })
     }
 
-    async fn export(&self) -> anyhow::Result<Export> {
+    async fn export(&self, is_for_node: bool) -> anyhow::Result<Export> {
         let (written, changes) = (self.written.clone(), self.stored_changes()?);
-        let export = move || Export::of(&written, &changes, environment());
+        let export = move || Export::of(&written, &changes, environment(), is_for_node);
         let export = tokio::task::spawn_blocking(export).await?;
         export.map_err(|error| anyhow!("{error}"))
     }

@@ -1,10 +1,11 @@
 //! Validates and applies the cluster's configuration on this node.
 
+use core::mem;
 use std::sync::Arc;
 
 use anyhow::anyhow;
 use broker_config::{Changes, Scope, is_at_or_below};
-use broker_control::{ConfigChange, Control, SharedConfig, Values, values_of};
+use broker_control::{ConfigChange, Control, Risks, SharedConfig, Values, values_of};
 use tracing::info;
 
 use super::accounts::with_accounts;
@@ -14,8 +15,11 @@ use super::{Reload, Report};
 const ALARM: &str = "config_not_shared";
 
 impl Reload {
-    /// What a change of the cluster would do here, and the cluster's values after it.
-    pub(super) async fn plan(&self, config: SharedConfig) -> anyhow::Result<(Report, Values)> {
+    /// What a change of the cluster would do here, the cluster's values after it, and its risks.
+    pub(super) async fn plan(
+        &self,
+        config: SharedConfig,
+    ) -> anyhow::Result<(Report, (Values, Risks))> {
         let former = self.stored_changes()?;
         let mut request = config.change.clone().unwrap_or_default();
         let (scope, keys) = (Scope::Cluster(config.lineage), request.values.keys());
@@ -45,8 +49,25 @@ impl Reload {
                 self.try_changes(&former, unhidden, &request).await?;
             }
         }
-        let report = self.try_changes(&former, merged, &request).await?;
-        Ok((report, values_of(&layers.shared)))
+        let mut report = self.try_changes(&former, merged, &request).await?;
+        let risks = mem::take(&mut report.risks);
+        Ok((report, (values_of(&layers.shared), risks)))
+    }
+
+    /// Validates the values that another node proposes for the cluster, and returns their risks here and the keys
+    /// that would change.
+    pub(super) async fn check_shared(
+        &self,
+        config: SharedConfig,
+    ) -> anyhow::Result<(Risks, Vec<String>)> {
+        let former = self.stored_changes()?;
+        let request = ConfigChange {
+            restores: (!config.is_explicit).then_some(0),
+            ..ConfigChange::default()
+        };
+        let (layers, _) = Layers::adopt(&former, config);
+        let report = self.try_changes(&former, layers.merged(), &request).await?;
+        Ok((report.risks, report.differing))
     }
 
     /// Applies the cluster's values. If that fails, users and API keys are still applied.

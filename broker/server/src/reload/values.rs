@@ -1,20 +1,20 @@
 //! Run-time changes of single values. They build on the file as of the last reload, so that a
 //! change never applies unrelated edits.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{anyhow, bail};
-use broker_config::{
-    Changes, Config, Effective, FileSnapshot, LoadError, Loaded, Scope, check_tls_kept, is_written,
-};
+use broker_config::{Changes, Config, FileSnapshot, LoadError, Loaded, Scope};
 use broker_control::{AccessChain, BrokerHandle, ConfigChange, Control, NodeHistory, changes_of};
+use broker_integration::Catalog;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
 use super::accounts::{differ_only_in_accounts, with_accounts};
 use super::layers::{Layers, STANDALONE};
-use super::{Reload, Report, Reread, changes, drop_in_background, protection};
+use super::{Reload, Report, Reread, changes, drop_in_background, settings_warnings};
 use crate::listeners::plans;
 use crate::transports::transports;
 use crate::{access, environment, logging, start_check};
@@ -30,7 +30,7 @@ struct Validated {
 /// Copies of the fields of [`Reload`] that tell whether the broker could start again.
 struct NextStart {
     file: Option<PathBuf>,
-    started: Arc<[Effective]>,
+    started: Arc<Config>,
     written: FileSnapshot,
     config: Arc<Config>,
 }
@@ -38,8 +38,7 @@ struct NextStart {
 impl Reload {
     /// Refuses changes to streams and queues that the running shards cannot apply, and returns warnings about the others.
     pub(super) async fn check_streams(&self, next: &Config) -> anyhow::Result<Vec<String>> {
-        let is_disabled = |it: &Effective| it.path == "store.enabled" && it.text == "false";
-        if self.started.iter().any(is_disabled) && !next.stream_definitions().is_empty() {
+        if !self.started_config.store.enabled && !next.stream_definitions().is_empty() {
             bail!("streams and queues require a restart with `store.enabled = true`");
         }
         let Some(broker) = &self.broker else {
@@ -64,36 +63,6 @@ impl Reload {
             );
         }
         Ok(())
-    }
-
-    /// Refuses a request that turns off TLS or certificate verification with a key that it neither sets nor resets.
-    /// `loaded` is the configuration with the second of `changes`, and the first are the present ones.
-    async fn check_tls_kept(
-        &self,
-        request: &ConfigChange,
-        changes: [&Changes; 2],
-        loaded: &Loaded,
-    ) -> anyhow::Result<()> {
-        // Without a request, the node follows what the cluster has committed.
-        if request.values.is_empty() && request.restores.is_none() {
-            return Ok(());
-        }
-        let is_named = |key: &str| {
-            let values = request.values.iter();
-            let set = values.filter_map(|(name, it)| Some((name.as_str(), it.as_deref()?)));
-            let mut names = request.values.keys().filter_map(|it| Changes::key(it));
-            names.any(|name| name == key) || is_written(&Effective::set_by(set), key)
-        };
-        // A node's own value must not hide one of the cluster that the node has yet to apply.
-        if let Some(latest) = self.unapplied.as_ref().filter(|_| request.is_node_only) {
-            let [before, after] = changes.map(|it| Layers::of_node(it, Some(latest)).merged());
-            if let Ok(before) = self.load_snapshot(before).await
-                && let Ok(after) = self.load_snapshot(after).await
-            {
-                check_tls_kept(&before.config, &after, is_named).map_err(anyhow::Error::msg)?;
-            }
-        }
-        check_tls_kept(&self.config, loaded, is_named).map_err(anyhow::Error::msg)
     }
 
     /// Changes the node's own values atomically, or only validates a dry run.
@@ -216,30 +185,58 @@ impl Reload {
             .integration
             .prepare(&validated.loaded.config, self.allowance())
             .await;
-        let catalog = Some((catalog.map_err(anyhow::Error::msg)?, is_explicit));
-        let mut notes = changes::warnings(request, &validated.loaded);
+        let catalog = catalog.map_err(anyhow::Error::msg)?;
+        let hidden = Box::pin(self.hidden_losses(request, [&before, &changes])).await;
+        let next = &validated.loaded.config;
+        let risks = self.risks(next, (&catalog, is_explicit), hidden).await;
+        if !request.is_confirmed {
+            risks.check_none().map_err(anyhow::Error::msg)?;
+        }
+        let mut notes = self.warnings(request, &validated.loaded, &catalog).await;
         notes.extend(dropped);
         // A node that catches up with its cluster may see a stream that was deleted and created again as
         // one incompatible change, so only requests are checked.
         if !request.values.is_empty() || request.restores.is_some() {
             notes.extend(self.check_streams(&validated.loaded.config).await?);
         }
-        self.changes_file.write(changes)?;
+        self.protection.narrow(next);
+        let written = self.changes_file.write(changes);
+        written.inspect_err(|_| self.protection.restore())?;
         let log_level = self.log_level.clone();
         if changes::affects(request, "log.level") {
             // An explicit change replaces a temporary override of the level.
             self.log_level = control.broker().log_level();
         }
+        let catalog = (catalog, is_explicit);
         let outcome =
             Box::pin(self.apply(validated.loaded, catalog, Reread::IfChanged, control)).await;
         if outcome.is_err() {
             self.log_level = log_level;
             self.changes_file.restore(&former)?;
+            self.protection.restore();
         }
         let mut report = outcome?;
         report.notes.extend(notes);
-        report.pending_edits = validated.pending_edits;
+        (report.risks, report.pending_edits) = (risks, validated.pending_edits);
         Ok(report)
+    }
+
+    /// The warnings that `request` causes; for a file, all that `skein config check` would give.
+    async fn warnings(
+        &self,
+        request: &ConfigChange,
+        loaded: &Loaded,
+        catalog: &Catalog,
+    ) -> Vec<String> {
+        let mut all = catalog.warnings();
+        if request.unchanged_keys.is_some() {
+            all.extend(settings_warnings(&loaded.config).await);
+        } else {
+            let known = BTreeSet::from_iter(self.integration.warnings());
+            all.retain(|it| !known.contains(it));
+        }
+        all.extend(changes::warnings(request, loaded));
+        all
     }
 
     /// What `changes` would do in place of `former`, if they are valid.
@@ -261,7 +258,17 @@ impl Reload {
             loaded,
             pending_edits,
         } = self.validate(former, &changes, request).await?;
-        let mut notes = changes::warnings(request, &loaded);
+        let catalog = self
+            .integration
+            .prepare(&loaded.config, self.allowance())
+            .await;
+        let catalog = catalog.map_err(anyhow::Error::msg)?;
+        let is_explicit = request.restores.is_none();
+        let hidden = Box::pin(self.hidden_losses(request, [former, &changes])).await;
+        let risks = self
+            .risks(&loaded.config, (&catalog, is_explicit), hidden)
+            .await;
+        let mut notes = self.warnings(request, &loaded, &catalog).await;
         notes.extend(self.describe_dropped(former, &changes, request));
         if request.restores.is_some() {
             notes.extend(changes::describe_rollback(former, &changes));
@@ -273,17 +280,19 @@ impl Reload {
         drop_in_background(self.read_access(&config, Reread::IfChanged).await?);
         self.read_keys(&config, Reread::IfChanged)?;
         self.read_webhooks(&config, Reread::IfChanged)?;
-        let catalog = self.integration.prepare(&config, self.allowance()).await;
-        let catalog = catalog.map_err(anyhow::Error::msg)?;
-        let is_explicit = request.restores.is_none();
         notes.extend(self.integration.removal_warnings(&catalog, is_explicit));
         broker_api::Accounts::read(&config)?;
         let (transports, _) = transports(&config, Some(&self.certificates))?;
         if !report.changed.is_empty() {
             plans(&config, transports)?;
+            start_check::check_new_addresses(&self.config, &config)?;
         }
+        let in_force = self.broker.as_ref().map(BrokerHandle::config);
+        let differing = in_force.map(|it| changes::differing(&it, &loaded.values, |_| true));
         Ok(Report {
             notes,
+            risks,
+            differing: differing.unwrap_or_default(),
             pending_edits,
             is_dry_run: true,
             ..report
@@ -328,13 +337,11 @@ impl Reload {
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         changes::check_not_overridden(request, &loaded.values)?;
         self.check_feature_level(&loaded.config)?;
-        Box::pin(self.check_tls_kept(request, [&*former, &*changes], &loaded)).await?;
-        protection::check_confirmed(request, &self.config, &loaded.config)?;
         let data_dir = Path::new(&self.config.node.data_dir);
         logging::check_change(&self.config.log, &loaded.config.log, data_dir)?;
         let next_start = NextStart {
             file: self.file.clone(),
-            started: Arc::clone(&self.started),
+            started: Arc::clone(&self.started_config),
             written,
             config,
         };
@@ -384,11 +391,11 @@ impl NextStart {
         } else {
             start_check::check
         };
-        let mut found = check(after, &self.started);
+        let mut found = check(after, Some(&self.started));
         if !found.is_empty()
             && let Ok(before) = load(written, former)
         {
-            let known = check(&before.config, &self.started);
+            let known = check(&before.config, Some(&self.started));
             found.retain(|problem| !known.contains(problem));
         }
         match found.first() {

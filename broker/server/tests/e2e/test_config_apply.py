@@ -11,6 +11,7 @@ ACCESS = """
 authentication = [{ backend = built_in_database }]
 authorization.sources = [{ type = built_in_database }]
 """
+OPEN = "authentication = []\nauthorization.sources = []"
 RULE = """rule_engine.rules.r { sql = "SELECT * FROM \\"t\\"", actions = [] }\n"""
 
 
@@ -34,7 +35,7 @@ def differing(broker):
 
 @pytest.mark.stable_cluster
 def test_in_a_cluster_a_file_repairs_the_node_that_differs(start, tmp_path, idle):
-    nodes = form(start, tmp_path, idle, text=lambda index: ACCESS if index < 2 else "")
+    nodes = form(start, tmp_path, idle, text=lambda index: ACCESS if index < 2 else OPEN)
     until(lambda: differing(nodes[0]), "the alarm is raised", 60, pause=0.5)
     [(node, message)] = differing(nodes[0])
     assert (node, message.split(": ")[1]) == ("n2", "`authentication`, `authorization`")
@@ -83,8 +84,8 @@ def test_pruning_removes_what_the_file_lacks_but_no_account(start):
     assert len(ok(broker, "GET", "/rules")["data"]) == 1
     config(broker, "apply", ACCESS, "--prune")
     assert ok(broker, "GET", "/rules")["data"] == []
-    assert "--yes" in config(broker, "apply", "", "--prune", code=1)
-    config(broker, "apply", "", "--prune", "--yes")
+    assert "--yes" in config(broker, "apply", RULE, "--prune", code=1)
+    config(broker, "apply", RULE, "--prune", "--yes")
     assert (ok(broker, "GET", "/authentication"), len(ok(broker, "GET", "/users"))) == ([], 1)
 
 
@@ -93,8 +94,8 @@ def test_pruning_keeps_the_file_of_api_keys(start):
     keys = broker.folder / "keys"
     keys.touch(0o600)
     ok(broker, "PUT", "/configs", {"api.key_file": str(keys)})
-    assert "not applied: api.key_file" in config(broker, "apply", "", "--prune")
-    assert versions(broker) == 1
+    assert "not applied: api.key_file" in config(broker, "apply", RULE, "--prune")
+    assert "api.key_file" not in ok(broker, "GET", "/config/history")[0]["keys"]
 
 
 def test_an_export_has_no_difference_until_a_secret_changes(start):

@@ -12,6 +12,7 @@ from test_secrets import SECRET, key_lines, make_key, settings_with_secrets
 
 pytestmark = [pytest.mark.skein, pytest.mark.management]
 
+NODE = "skein@127.0.0.1"
 AWKWARD = "a \"b\" \\ ${HOME} `c` 'd' # // 温度\n"
 FILE = """
 zones.small.mqtt.max_inflight = 3
@@ -52,10 +53,10 @@ def test_an_export_gives_the_same_values_and_keeps_secrets_apart(start, tmp_path
     assert len(next(line for line in shown if line.startswith("log.level "))) < 100
 
     public, secrets, whole = (tmp_path / name for name in ("public.conf", "secrets.env", "whole.conf"))
-    run(broker, "config", "export", "--output", public, "--secrets-file", secrets)
-    run(broker, "config", "export", "--output", whole, "--with-secrets")
+    run(broker, "config", "export", "--node", NODE, "--output", public, "--secrets-file", secrets)
+    run(broker, "config", "export", "--node", NODE, "--output", whole, "--with-secrets")
     assert [file.stat().st_mode & 0o777 for file in (secrets, whole)] == [0o600] * 2
-    response = ok(broker, "POST", "/config/export")
+    response = ok(broker, "POST", f"/config/export?node={NODE}")
     assert response["config"] == public.read_text()
     assert [each for each in (SECRET, *key_lines()) if each in json.dumps(response)] == []
     assert "It is ${payload.temp}" in response["config"] and "text/plain" in response["config"]
@@ -71,7 +72,7 @@ def test_an_export_gives_the_same_values_and_keeps_secrets_apart(start, tmp_path
     broker.command, broker.environment = lambda: ["sh", "-c", script, "sh", secrets, binary(), public], {}
     broker.start()
     assert values(ok(broker, "GET", "/configs")) == expected
-    assert ok(broker, "POST", "/config/export?secrets=inline")["config"] == whole.read_text()
+    assert ok(broker, "POST", f"/config/export?secrets=inline&node={NODE}")["config"] == whole.read_text()
 
 
 def test_only_the_local_key_exports_secrets(broker):

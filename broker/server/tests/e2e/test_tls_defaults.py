@@ -37,7 +37,7 @@ def admits(port, certificate=None):
 
 
 @pytest.mark.core
-def test_a_ca_file_turns_tls_on_and_an_edit_must_name_its_end(broker):
+def test_a_ca_file_turns_tls_on_and_an_edit_must_confirm_its_end(broker):
     broker.expect_log("bridge_down|config_refused")
     with socket.create_server((HOST, 0)) as server:
         server.settimeout(DEADLINE)
@@ -48,8 +48,10 @@ def test_a_ca_file_turns_tls_on_and_an_edit_must_name_its_end(broker):
     assert ok(broker, "GET", "/connectors/mqtt:c")["ssl"]["enable"] is True
     plain = {"server": f"{HOST}:{broker.port}"}
     status, problem = call(broker, "PUT", "/connectors/mqtt:c", plain)
-    assert status == 400 and "ssl.enable` without naming it" in problem["message"]
-    ok(broker, "PUT", "/connectors/mqtt:c", plain | {"ssl": {"enable": False, "cacertfile": authority()}})
+    assert status == 409 and "ssl.enable` is turned off" in problem["message"]
+    off = plain | {"ssl": {"enable": False, "cacertfile": authority()}}
+    assert call(broker, "PUT", "/connectors/mqtt:c", off)[1]["code"] == "CONFIRMATION_REQUIRED"
+    ok(broker, "PUT", "/connectors/mqtt:c", off, OPEN_ACCESS)
     await_status(broker, "/connectors/mqtt:c")
 
 
@@ -77,7 +79,7 @@ def test_an_emptied_ca_file_trusts_no_client_and_no_server(start, tmp_path):
 
 
 @pytest.mark.stable_cluster
-def test_no_change_ends_mutual_tls_in_a_cluster_without_naming_it(start, tmp_path, idle):
+def test_no_change_ends_mutual_tls_in_a_cluster_without_confirmation(start, tmp_path, idle):
     listeners = ["listeners.ssl.default", "gateway.stomp.listeners.ssl.default"]
     ports = [[free_port() for _ in listeners] for _ in range(3)]
 
@@ -92,17 +94,17 @@ def test_no_change_ends_mutual_tls_in_a_cluster_without_naming_it(start, tmp_pat
     ok(nodes[0], "PUT", "/configs", dict.fromkeys(keys, trust | {"verify": "verify_peer"}))
     for key in keys:
         for path, change, reason in [
-            ("/configs", {key: server_files()}, "without naming it"),
-            ("/configs?node=n2", {key: server_files()}, "without naming it"),
-            ("/configs", {key: None}, "without naming it"),
+            ("/configs", {key: server_files()}, "verify` is turned off"),
+            ("/configs?node=n2", {key: server_files()}, "verify` is turned off"),
+            ("/configs", {key: None}, "verify` is turned off"),
             ("/configs", {f"{key}.verify": "verify_none"}, "checks no passwords"),
         ]:
             status, problem = call(nodes[1], "PUT", path, change)
             assert status == 409 and reason in problem["message"], (path, change, problem)
     status, problem = call(nodes[2], "POST", "/config/rollback", {"version": 0})
-    assert status == 409 and "without naming it" in problem["message"]
+    assert status == 409 and "verify` is turned off" in problem["message"]
     assert [(admits(port), admits(port, "client")) for port, _ in ports] == [(False, True)] * 3
-    ok(nodes[1], "PUT", "/configs", {key: {"verify": "verify_none"} for key in keys})
+    ok(nodes[1], "PUT", "/configs", {key: {"verify": "verify_none"} for key in keys}, OPEN_ACCESS)
     assert all(admits(port) for port, _ in ports)
 
 
@@ -114,7 +116,7 @@ def test_a_reload_does_not_end_mutual_tls_without_naming_it(start):
     for key in mutual:
         del broker.settings[key]
     reload = broker.cli("config", "reload", "--config", str(broker.config_file()))
-    assert reload.returncode == 1 and "without naming it" in reload.stderr and not admits(port)
+    assert reload.returncode == 1 and "verify = verify_none" in reload.stderr and not admits(port)
     broker.settings[f"{options}.verify"] = "verify_none"
     assert broker.cli("config", "reload", "--config", str(broker.config_file())).returncode == 0
     assert admits(port)

@@ -27,7 +27,7 @@ use crate::routes::accounts;
 use crate::routes::context::Context;
 
 /// The last line of the refusal of an unconfirmed change.
-pub(super) const HOW_TO_CONFIRM: &str = "\nto confirm, add `--yes` to the command, or the header `Skein-Confirm: open-access` to the request";
+pub(crate) const HOW_TO_CONFIRM: &str = "\nto confirm, add `--yes` to the command, or the header `Skein-Confirm: open-access` to the request";
 
 /// A configuration key with its effective value
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -138,20 +138,28 @@ pub(crate) async fn change(
     values: BTreeMap<String, Option<String>>,
     is_dry_run: bool,
 ) -> Result<Json<ConfigReport>, Problem> {
+    let change = ConfigChange {
+        values,
+        is_dry_run,
+        ..ConfigChange::default()
+    };
+    let Changed { message, .. } = submit(context, change).await?;
+    Ok(Json(ConfigReport { message }))
+}
+
+/// Like [`try_commit`], for values that the caller has written.
+async fn submit(context: &Context, mut change: ConfigChange) -> Result<Changed, Problem> {
     if !context.caller.scopes.is_unrestricted()
-        && values
+        && change
+            .values
             .iter()
             .any(|(key, value)| touches_accounts(key, value.as_deref()))
     {
         let message = "a key with scopes may not change users or API keys";
         return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
     }
-    let change = ConfigChange {
-        values: write_back::restore(&context.broker, values).await?,
-        is_dry_run,
-        ..ConfigChange::default()
-    };
-    commit(context, change).await
+    change.values = write_back::restore(&context.broker, change.values).await?;
+    try_commit(context, change).await
 }
 
 /// Commits a change on behalf of the caller, for the cluster or for the node that the request names.
@@ -159,6 +167,12 @@ pub(crate) async fn commit(
     context: &Context,
     change: ConfigChange,
 ) -> Result<Json<ConfigReport>, Problem> {
+    let Changed { message, .. } = try_commit(context, change).await?;
+    Ok(Json(ConfigReport { message }))
+}
+
+/// Like [`commit`], with all that the nodes have said.
+async fn try_commit(context: &Context, change: ConfigChange) -> Result<Changed, Problem> {
     // The caller may have been revoked while the request waited for a lock.
     context.auth.reauthorize(&context.caller)?;
     for (key, text) in &change.values {
@@ -188,12 +202,12 @@ pub(crate) async fn commit(
         ..change
     };
     match context.broker.change_config(change).await {
-        Ok(Changed {
-            message,
-            failed_nodes,
-        }) => {
-            cluster::report(failed_nodes);
-            Ok(Json(ConfigReport { message }))
+        Ok(changed) => {
+            cluster::report(changed.failed_nodes.clone());
+            if changed.is_partial {
+                cluster::report_partial();
+            }
+            Ok(changed)
         }
         Err(ChangeError::Refused(why)) if why.starts_with(UNCONFIRMED) => {
             let message = format!("{why}{HOW_TO_CONFIRM}");

@@ -20,6 +20,7 @@ pub struct JoinGate {
     is_closed: watch::Sender<bool>,
     progress: Arc<Mutex<Progress>>,
     needs_copy: bool,
+    has_users: bool,
 }
 
 /// What has arrived from other nodes since the start.
@@ -29,8 +30,8 @@ struct Progress {
     sources: BTreeSet<NodeId>,
     /// When records last arrived before there was any such node.
     copied_at: Option<Instant>,
-    /// Whether the cluster's configuration cannot be applied.
-    has_failed: bool,
+    /// What keeps the gate closed, other than the copy.
+    obstacle: Option<String>,
 }
 
 impl JoinGate {
@@ -41,6 +42,20 @@ impl JoinGate {
             is_closed: watch::Sender::new(true),
             ..Self::default()
         }
+    }
+
+    /// Like [`Self::closed`], for a node that had users, bans or ACL rules before it was part of a cluster.
+    #[must_use]
+    pub fn closed_with_users() -> Self {
+        Self {
+            has_users: true,
+            ..Self::closed()
+        }
+    }
+
+    /// See [`Self::closed_with_users`].
+    pub(crate) const fn has_users(&self) -> bool {
+        self.has_users
     }
 
     /// Like [`Self::closed`], but no time limit opens it: the node has lost users, bans or rules.
@@ -93,14 +108,18 @@ impl JoinGate {
         locked(&self.progress).copied_at
     }
 
-    /// Records whether the last attempt to apply the cluster's configuration has failed.
-    pub(crate) fn set_failed(&self, has_failed: bool) {
-        locked(&self.progress).has_failed = has_failed;
+    /// Records what keeps the gate closed, and returns whether that is new.
+    pub(crate) fn set_obstacle(&self, obstacle: Option<String>) -> bool {
+        let mut progress = locked(&self.progress);
+        let is_new = progress.obstacle != obstacle;
+        progress.obstacle = obstacle;
+        is_new
     }
 
-    /// Whether the gate stays closed until an operator corrects the configuration.
-    pub(crate) fn is_stuck(&self) -> bool {
-        self.is_closed() && locked(&self.progress).has_failed
+    /// What keeps the gate closed, other than the copy.
+    pub(crate) fn obstacle(&self) -> Option<String> {
+        let obstacle = locked(&self.progress).obstacle.clone();
+        obstacle.filter(|_| self.is_closed())
     }
 
     /// Returns `rest` if the gate is open, and otherwise a policy that refuses every connection.

@@ -1,10 +1,11 @@
 //! A node's first start in a cluster: the configuration that it brings, and the wait for the cluster's.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 
-use broker_config::{Change, Changes, Scope};
+use broker_config::{Change, Changes, Protection, Scope};
 use broker_consensus::{Consensus, State, read_backup};
 use jiff::Timestamp;
 use store_rocks::CLUSTER_STATE;
@@ -13,13 +14,19 @@ use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::history::{read_changes, values_of};
+use super::standing::Standing;
 use super::{Attempt, Configuration};
-use crate::access::JoinGate;
 use crate::admin::state::Shared;
 use crate::cluster::Cluster;
 
 /// The pause between two checks whether the node has joined.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The pause between two questions to the other nodes.
+const ASK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long a node with data looks for a running cluster before it serves on its own.
+const DISCOVERY_TIME: Duration = Duration::from_secs(1);
 
 /// The pause between two log lines about the copy.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
@@ -87,32 +94,135 @@ pub(crate) async fn until_joined(shared: &Shared, wait: Duration) {
     };
     tokio::select! {
         () = joined => {}
-        () = until_wait_is_over(cluster, gate, wait) => {
+        () = until_wait_is_over(shared, cluster, wait) => {
             info!(
                 code = "cluster_wait_over",
-                "`cluster.join_wait` has passed; this node serves with the settings that it has"
+                "This node has found no other cluster, and goes on with the data that it has"
             );
         }
         never = log_progress(shared, cluster) => never,
     }
-    until_in_force(&shared.configuration, &cluster.consensus).await;
+    gate.set_obstacle(None);
+    let mut others = BTreeMap::new();
+    loop {
+        until_in_force(&shared.configuration, &cluster.consensus).await;
+        let keys = shared.pending_keys();
+        if !keys.is_empty() {
+            shared.configuration.restart_for(&keys);
+            return core::future::pending().await;
+        }
+        if !ask_protection(shared, cluster, &mut others).await {
+            sleep(ASK_INTERVAL).await;
+            continue;
+        }
+        let Err(why) = check_protection(shared, &others) else {
+            break;
+        };
+        if gate.set_obstacle(Some(why.clone())) {
+            warn!(
+                code = "protection_missing",
+                reason = why,
+                "This node lacks access settings that another one has, and refuses clients"
+            );
+        }
+        sleep(ASK_INTERVAL).await;
+    }
     gate.open();
     shared.access.apply_dynamic().await;
 }
 
-/// Returns after `wait` without progress, because all nodes of a new cluster wait for each other. There is no time limit
-/// for reaching another seed, or for the copy from a cluster that already serves.
-async fn until_wait_is_over(cluster: &Cluster, gate: &JoinGate, wait: Duration) {
-    let mut since = Instant::now();
+/// Returns when the node may go on without having joined a cluster that serves. There is no time limit for the answers of the
+/// seeds, or for a copy.
+async fn until_wait_is_over(shared: &Shared, cluster: &Cluster, wait: Duration) {
+    let (gate, mut since) = (&shared.access.dynamic.gate, Instant::now());
     loop {
-        if cluster.awaits_seed(!wait.is_zero()) || cluster.awaits_member(gate) || gate.awaits_copy()
-        {
+        let waited = since.max(gate.copied_at().unwrap_or(since)).elapsed();
+        let mut obstacle = None;
+        if cluster.awaits_member(gate) || gate.awaits_copy() {
             since = Instant::now();
-        } else if since.max(gate.copied_at().unwrap_or(since)).elapsed() >= wait {
-            return;
+        } else if cluster.has_map() || cluster.has_left() || !gate.sources().is_empty() {
+            if waited >= wait {
+                return;
+            }
+        } else if waited >= wait.min(DISCOVERY_TIME) {
+            match may_found(shared, cluster, waited >= wait).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(why) => {
+                    obstacle = Some(format!(
+                        "The node is empty, and founds a cluster only when every seed has answered that it is empty too: {why}. \
+                         Start the other seeds, or start this node once with `cluster.join_wait = 0s`."
+                    ));
+                }
+            }
         }
-        sleep(POLL_INTERVAL).await;
+        gate.set_obstacle(obstacle);
+        sleep(ASK_INTERVAL).await;
     }
+}
+
+/// Whether this node may found a cluster now. Nodes that start together get until it `has_waited` to find each other.
+///
+/// # Errors
+///
+/// Why an empty node still waits for a seed.
+async fn may_found(shared: &Shared, cluster: &Cluster, has_waited: bool) -> Result<bool, String> {
+    let has_data = Standing::of(shared).await.has_data;
+    if !has_data && !has_waited {
+        return Ok(false);
+    }
+    // Before the peers are asked, so that their answers are the later ones.
+    let mut seeds = if has_data {
+        [].into()
+    } else {
+        cluster.seed_nodes().await?
+    };
+    for (member, standing) in Standing::of_peers(cluster).await {
+        let may_pass = |it: Standing| !it.is_open && (!it.has_data || has_data && has_waited);
+        if !standing.ok().flatten().is_some_and(may_pass) {
+            return Ok(false);
+        }
+        seeds.remove(&member.id);
+    }
+    if !seeds.is_empty() {
+        return Err("one is reachable over TCP, but not yet over UDP".to_owned());
+    }
+    Ok(cluster.is_connected())
+}
+
+/// Updates the protection of the `others`, by name. A node that falls silent keeps its last answer. False if this node has
+/// copied from a cluster, and no node of that has answered yet.
+async fn ask_protection(
+    shared: &Shared,
+    cluster: &Cluster,
+    others: &mut BTreeMap<Box<str>, Protection>,
+) -> bool {
+    let has_data = Standing::of(shared).await.has_data;
+    for (member, standing) in Standing::of_peers(cluster).await {
+        let subjects = match standing {
+            // A node with data does not wait for what an empty one is going to have.
+            Ok(Some(it)) if it.is_open || !has_data => it.protection,
+            Ok(None) => [].into(),
+            Ok(Some(_)) | Err(_) => continue,
+        };
+        others.insert(member.name, Protection(subjects));
+    }
+    !others.is_empty() || shared.access.dynamic.gate.sources().is_empty() || cluster.has_left()
+}
+
+/// Checks that no setting which only the files of the `others` have is left out of this node's.
+fn check_protection(
+    shared: &Shared,
+    others: &BTreeMap<Box<str>, Protection>,
+) -> Result<(), String> {
+    let (config, values) = (shared.typed.latest(), shared.config());
+    others.iter().try_for_each(|(node, protection)| {
+        let checked = protection.check_written_out(&config, &values);
+        checked.map_err(|why| {
+            let why = why.replace('\n', ". ");
+            format!("Node {node} has access settings that this node's file lacks: {why}. Then run `skein config reload`.")
+        })
+    })
 }
 
 /// Periodically logs how much has been copied, and for how long nothing has arrived.

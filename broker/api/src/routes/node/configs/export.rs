@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::auth::KeyLine;
+use crate::cluster;
 use crate::request::{ErrorCode, Parameters, Problem, time};
 use crate::routes::context::Context;
 
@@ -41,9 +42,10 @@ pub(crate) struct ConfigExport {
 }
 
 declare!(export_config: access = Administrator, scope = System, cluster = Local, audited = Exports);
-/// Export this node's configuration as one file
+/// Export the configuration as one file
 ///
-/// It combines the configuration file, the run-time changes and the environment, and leaves out the defaults.
+/// It combines the configuration file, the run-time changes and the environment, and leaves out the defaults. The settings
+/// of one node, such as its name and addresses, are included only with `node`.
 #[utoipa::path(post, path = "/config/export", tag = "Configuration", params(ExportQuery), responses((status = 200, body = ConfigExport)))]
 pub(crate) async fn export_config(
     Context {
@@ -61,7 +63,8 @@ pub(crate) async fn export_config(
         let message = "only the key in this node's file `api.key` may export secrets";
         return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
     }
-    let export = broker.export_config().await.map_err(|why| {
+    let export = broker.export_config(cluster::is_node_only()).await;
+    let export = export.map_err(|why| {
         Problem::bad_request(format!(
             "the configuration can't be exported as one file: {why}"
         ))
