@@ -37,7 +37,7 @@ def test_an_action_with_waiting_messages(broker, target):
     loss = "action http:a is deleted with 3 waiting messages"
     assert loss in refused(broker, "actions", "delete", "http:a")
     assert loss in question(broker, "PUT", "/configs", {"actions.http.a": None, "connectors.http.c": None})
-    shorter = ok(broker, "GET", ACTION) | {"resource_opts": QUICK | {"request_ttl": "1ms"}}
+    shorter = ok(broker, "GET", ACTION) | {"resource_opts": QUICK | {"request_ttl": "10ms"}}
     assert "the lower limits of action http:a delete 3 waiting messages" in question(broker, "PUT", ACTION, shorter)
     ok(broker, "PUT", ACTION, shorter | {"resource_opts": QUICK | {"request_ttl": "1h"}})
     assert ok(broker, "GET", "/drops")["discarded"] == []
