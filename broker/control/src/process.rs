@@ -146,6 +146,15 @@ pub(crate) fn memory_limit() -> Option<u64> {
     within_cgroups(line_bytes(&memory, "MemTotal:")?).ok()
 }
 
+/// The bytes that the machine has available, or that this process leaves of its cgroups' limits if those are fewer.
+#[must_use]
+pub fn memory_left() -> u64 {
+    let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let available = line_bytes(&memory, "MemAvailable:").unwrap_or(u64::MAX);
+    let limit = within_cgroups(u64::MAX).unwrap_or(u64::MAX);
+    available.min(limit.saturating_sub(anonymous_bytes()))
+}
+
 /// Lowers `bytes` to the limits of the process's cgroups.
 fn within_cgroups(bytes: u64) -> io::Result<u64> {
     let read = |file: &Path| match fs::read_to_string(file) {

@@ -25,7 +25,7 @@ mod json_schema;
 mod protobuf;
 mod registry;
 
-pub use child::pin_worker_executable;
+pub use child::{limit_worker_memory, pin_worker_executable};
 pub use compiler::{CompiledSchema, SchemaCompiler, SchemaOrigin, run_schema_worker};
 pub use jq::{JqPool, run_jq_worker};
 pub use registry::{Error, Registry};

@@ -73,6 +73,20 @@ pub const DATA_DEPTH_MAX: usize = 60;
 /// Full: the rule fails for this message.
 pub const APPLICATION_DEPTH_MAX: usize = 128;
 
+/// The share of the memory that the machine or cgroup has left which busy jq and trial processes may reserve together. The rest is
+/// for the kernel and the broker's growth.
+///
+/// Full: a call waits for another. If there is none, its process gets a lower memory limit.
+pub const WORKER_MEMORY_PERCENT_MAX: u64 = 75;
+
+/// The lowest such limit. A process starts with 100 MiB of address space, of which a small input uses about a tenth.
+pub const WORKER_MEMORY_BYTES_MIN: u64 = 128 * 1024 * 1024;
+
+/// Retries of a call whose process was killed, as by the OOM killer.
+///
+/// Full: the rule fails for this message, or the schema is refused.
+pub const WORKER_RETRIES_MAX: u32 = 7;
+
 /// Bytes of memory of one jq process, including its stack.
 ///
 /// Full: the process ends, and the rule fails for this message.
@@ -97,6 +111,11 @@ pub const JQ_START_MAX: Duration = Duration::from_secs(10);
 ///
 /// Full: a process ends after its call.
 pub const JQ_IDLE_MAX: usize = 8;
+
+/// Bytes of resident memory of an idle jq process, for which nothing is reserved.
+///
+/// Full: a process ends after its call.
+pub const JQ_IDLE_BYTES_MAX: u64 = 32 * 1024 * 1024;
 
 /// Compiled programs that one jq process caches.
 ///

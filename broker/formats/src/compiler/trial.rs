@@ -6,13 +6,13 @@ use std::fs;
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::ExitStatusExt as _;
 
+use nix::sys::prctl;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
 
 use crate::binary::abridged;
-use crate::child;
+use crate::child::{self, Failure};
 use crate::limits::{
     COMPILED_BYTES_MAX, COMPILER_STACK_BYTES, TRIAL_MEMORY_BYTES_MAX, TRIAL_STACK_BYTES,
     TRIAL_TIME_MAX,
@@ -26,28 +26,48 @@ type Reply = Result<u64, String>;
 
 /// The bytes of memory that compiling `source` takes. Without `cpu_seconds`, time and memory are not limited.
 pub(super) fn run(arguments: &[&str], source: &Source, cpu_seconds: Option<u64>) -> Reply {
-    let (mut process, socket) = match child::spawn(arguments, TRIAL_TIME_MAX) {
-        Ok(started) => started,
+    match child::retry(|| attempt(arguments, source, cpu_seconds)) {
+        Ok(Ok(bytes)) if cpu_seconds.is_some() && bytes > COMPILED_BYTES_MAX => Err(too_large()),
+        Ok(reply) => reply,
         // A node that may not start processes can still start with its schemas.
-        Err(_) if cpu_seconds.is_none() => return Ok(0),
-        Err(error) => return Err(format!("cannot start a process to compile it: {error}")),
+        Err(Failure::Start(_)) if cpu_seconds.is_none() => Ok(0),
+        Err(Failure::Start(cause)) => Err(format!("cannot start a process to compile it: {cause}")),
+        Err(Failure::Killed(signal)) => Err(child::killed_repeatedly(signal)),
+        Err(Failure::Limit(message)) => Err(message),
+    }
+}
+
+fn attempt(
+    arguments: &[&str],
+    source: &Source,
+    cpu_seconds: Option<u64>,
+) -> Result<Reply, Failure> {
+    let memory = cpu_seconds.map(|_| child::reserve(TRIAL_MEMORY_BYTES_MAX));
+    let memory_bytes = memory.as_ref().map_or(u64::MAX, child::Reservation::bytes);
+    let (mut process, socket) = child::spawn(arguments, memory_bytes, TRIAL_TIME_MAX)?;
+    let error = match exchange(socket, source, cpu_seconds) {
+        Ok(reply) => {
+            _ = process.kill();
+            _ = process.wait();
+            return Ok(reply);
+        }
+        Err(error) => error,
     };
-    let reply = exchange(socket, source, cpu_seconds);
-    // A process that has been ended by a signal keeps that status.
-    _ = process.kill();
-    let signal = process.wait().ok().and_then(|status| status.signal());
-    match (reply, cpu_seconds) {
-        (Ok(Ok(bytes)), Some(_)) if bytes > COMPILED_BYTES_MAX => Err(too_large()),
-        (Ok(reply), _) => reply,
-        (Err(_), Some(seconds)) if signal == Some(Signal::SIGXCPU as i32) => Err(format!(
-            "compiling it takes more than {seconds} s of CPU time"
-        )),
-        (Err(error), _) if error.kind() == ErrorKind::WouldBlock => Err(format!(
+    let message = match (child::end(&mut process, &error)?, cpu_seconds) {
+        (Some(Signal::SIGXCPU), Some(seconds)) => {
+            format!("compiling it takes more than {seconds} s of CPU time")
+        }
+        _ if error.kind() == ErrorKind::WouldBlock => format!(
             "compiling it did not finish within {} s",
             TRIAL_TIME_MAX.as_secs()
-        )),
-        (Err(_), _) => Err(format!("it is nested too deeply, or {}", too_large())),
-    }
+        ),
+        _ if memory_bytes < TRIAL_MEMORY_BYTES_MAX => format!(
+            "it is nested too deeply, or compiling it needs more than the {} MiB that the machine or container has left",
+            memory_bytes >> 20
+        ),
+        _ => format!("it is nested too deeply, or {}", too_large()),
+    };
+    Err(Failure::Limit(message))
 }
 
 fn too_large() -> String {
@@ -78,13 +98,14 @@ fn exchange(
 /// The standard input is not a socket with a request, or the limits cannot be set.
 pub fn run_schema_worker() -> io::Result<()> {
     let mut socket = child::enter(c"skein-schema")?;
+    // The parent closes its side after the request, so the socket cannot tell when it has ended.
+    prctl::set_pdeathsig(Signal::SIGKILL)?;
     child::ready(&mut socket)?;
     let mut request = Vec::new();
     socket.read_to_end(&mut request)?;
     let (source, cpu_seconds): (Source, Option<u64>) = serde_json::from_slice(&request)?;
     let mut stack_bytes = COMPILER_STACK_BYTES;
     if let Some(seconds) = cpu_seconds {
-        child::limit(Resource::RLIMIT_DATA, TRIAL_MEMORY_BYTES_MAX)?;
         // Only the soft limit sends SIGXCPU, by which the parent knows the cause.
         let hard = getrlimit(Resource::RLIMIT_CPU)?.1.min(seconds + 1);
         setrlimit(Resource::RLIMIT_CPU, hard.min(seconds), hard)?;
@@ -100,11 +121,6 @@ pub fn run_schema_worker() -> io::Result<()> {
 /// The peak resident memory of this process, without its code. `getrusage` would include the parent's.
 fn peak_bytes() -> io::Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
-    let kibibytes = |name: &str| {
-        let line = status.lines().find_map(|line| line.strip_prefix(name));
-        let number = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
-        number.unwrap_or(0)
-    };
-    let code = kibibytes("RssFile:") + kibibytes("RssShmem:");
-    Ok(kibibytes("VmHWM:").saturating_sub(code) << 10)
+    let bytes = |name: &str| child::status_bytes(&status, name);
+    Ok(bytes("VmHWM:").saturating_sub(bytes("RssFile:") + bytes("RssShmem:")))
 }

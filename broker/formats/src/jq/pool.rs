@@ -1,7 +1,8 @@
 //! The broker's side: starts, reuses and kills the processes.
 
 use core::time::Duration;
-use std::io::{self, ErrorKind};
+use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::net::UnixStream;
 use std::process::Child;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,11 +10,16 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use shard_rules::limits::JSON_BYTES_MAX;
 
 use super::{INPUT, PROGRAM, SUCCESS, read_frame, write_frame};
-use crate::child;
-use crate::limits::{JQ_IDLE_MAX, JQ_MEMORY_BYTES_MAX, JQ_START_MAX, JQ_TIMEOUT_MAX};
+use crate::child::{self, Failure};
+use crate::limits::{
+    JQ_IDLE_BYTES_MAX, JQ_IDLE_MAX, JQ_MEMORY_BYTES_MAX, JQ_START_MAX, JQ_TIMEOUT_MAX,
+};
 
-/// The processes that run jq programs. A call takes an idle one or starts one, and never waits
-/// for another call.
+/// A shorter call cannot fill much memory, so the process is not measured after it.
+const SHORT_CALL: Duration = Duration::from_millis(1);
+
+/// The processes that run jq programs. A call takes an idle one or starts one. It waits for another call only while
+/// [memory is short](crate::limit_worker_memory), and is repeated if its process gets killed.
 #[derive(Debug)]
 pub struct JqPool {
     default_timeout: Duration,
@@ -67,24 +73,40 @@ impl JqPool {
         reply.unwrap_or(Ok(()))
     }
 
-    /// Calls `exchange` with a process, which is killed if that fails.
+    /// Calls `exchange` with a process, and again with another if that one gets killed.
     fn with_process<T>(
         &self,
-        exchange: impl FnOnce(&mut Process) -> Result<T, String>,
+        exchange: impl Fn(&mut Process) -> Result<T, Failure>,
     ) -> Result<T, String> {
+        child::retry(|| self.attempt(&exchange)).map_err(|failure| match failure {
+            Failure::Killed(signal) => child::killed_repeatedly(signal),
+            Failure::Start(cause) => format!("cannot start a process: {cause}"),
+            Failure::Limit(message) => message,
+        })
+    }
+
+    /// Calls `exchange` with a process, which is ended if that fails.
+    fn attempt<T>(
+        &self,
+        exchange: impl FnOnce(&mut Process) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let memory = child::reserve(JQ_MEMORY_BYTES_MAX);
         let mut process = loop {
             let Some(mut process) = self.idle().pop() else {
-                let started = Process::start(self.arguments);
-                break started.map_err(|error| format!("cannot start a process: {error}"))?;
+                break Process::start(self.arguments, memory.bytes())?;
             };
-            if matches!(process.child.try_wait(), Ok(None)) {
+            if process.memory_bytes == memory.bytes()
+                && matches!(process.child.try_wait(), Ok(None))
+            {
                 break process;
             }
         };
         let reply = exchange(&mut process)?;
-        let mut idle = self.idle();
-        if idle.len() < JQ_IDLE_MAX {
-            idle.push(process);
+        if memory.age() < SHORT_CALL || process.resident_bytes() <= JQ_IDLE_BYTES_MAX {
+            let mut idle = self.idle();
+            if idle.len() < JQ_IDLE_MAX {
+                idle.push(process);
+            }
         }
         Ok(reply)
     }
@@ -95,26 +117,36 @@ impl JqPool {
 }
 
 /// The outer error means that the process is unusable. The inner one is the program's.
-type Reply<T> = Result<Result<T, String>, String>;
+type Reply<T> = Result<Result<T, String>, Failure>;
 
 #[derive(Debug)]
 struct Process {
     child: Child,
     socket: UnixStream,
+    /// Its memory limit.
+    memory_bytes: u64,
     /// The program that it uses.
     program: Option<String>,
 }
 
 impl Process {
-    fn start(arguments: &[&str]) -> io::Result<Self> {
-        let (child, socket) = child::spawn(arguments, JQ_START_MAX)?;
+    fn start(arguments: &[&str], memory_bytes: u64) -> Result<Self, Failure> {
+        let (child, socket) = child::spawn(arguments, memory_bytes, JQ_START_MAX)?;
         let process = Self {
             child,
             socket,
+            memory_bytes,
             program: None,
         };
-        process.socket.set_write_timeout(Some(JQ_START_MAX))?;
+        let set = process.socket.set_write_timeout(Some(JQ_START_MAX));
+        set.map_err(|error| Failure::Start(error.to_string()))?;
         Ok(process)
+    }
+
+    /// Its resident memory without its code; zero if that cannot be read.
+    fn resident_bytes(&self) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()));
+        child::status_bytes(&status.unwrap_or_default(), "RssAnon:")
     }
 
     /// Makes `program` the current one of the process, which compiles it if necessary.
@@ -135,14 +167,22 @@ impl Process {
         match sent.and_then(|()| read_frame(socket)) {
             Ok((SUCCESS, bytes)) => Ok(Ok(bytes)),
             Ok((_, message)) => Ok(Err(String::from_utf8_lossy(&message).into_owned())),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => Err(format!(
+            Err(error) if error.kind() == ErrorKind::WouldBlock => Err(Failure::Limit(format!(
                 "the program exceeded its time limit of {} ms",
                 timeout.as_millis()
-            )),
-            Err(_) => Err(format!(
-                "the process ended: the program recursed too deeply or needed more than {} MiB",
-                JQ_MEMORY_BYTES_MAX >> 20
-            )),
+            ))),
+            Err(error) => {
+                child::end(&mut self.child, &error)?;
+                let mebibytes = self.memory_bytes >> 20;
+                let limit = if self.memory_bytes < JQ_MEMORY_BYTES_MAX {
+                    format!("the {mebibytes} MiB that the machine or container has left")
+                } else {
+                    format!("{mebibytes} MiB")
+                };
+                Err(Failure::Limit(format!(
+                    "the process ended: the program recursed too deeply or needed more than {limit}"
+                )))
+            }
         }
     }
 }

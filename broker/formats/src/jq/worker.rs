@@ -5,13 +5,11 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::sync::mpsc::{Receiver, sync_channel};
 
-use nix::sys::resource::Resource;
-
 use super::program::Program;
 use super::{FAILURE, PROGRAM, SUCCESS, read_frame, write_frame};
 use crate::binary::abridged;
 use crate::child;
-use crate::limits::{JQ_MEMORY_BYTES_MAX, JQ_PROGRAMS_MAX, JQ_STACK_BYTES_MAX};
+use crate::limits::{JQ_PROGRAMS_MAX, JQ_STACK_BYTES_MAX};
 
 /// Serves a [`JqPool`](crate::JqPool) until the standard input closes, even while a program runs.
 /// It changes the limits of this process, which must exit afterwards.
@@ -21,8 +19,6 @@ use crate::limits::{JQ_MEMORY_BYTES_MAX, JQ_PROGRAMS_MAX, JQ_STACK_BYTES_MAX};
 /// The standard input is not a socket, or the limits cannot be set.
 pub fn run_jq_worker() -> io::Result<()> {
     let mut socket = child::enter(c"skein-jq")?;
-    child::limit(Resource::RLIMIT_DATA, JQ_MEMORY_BYTES_MAX)?;
-
     let (sender, requests) = sync_channel(1);
     let replies = socket.try_clone()?;
     let thread = std::thread::Builder::new().stack_size(JQ_STACK_BYTES_MAX);

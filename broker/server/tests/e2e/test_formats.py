@@ -16,6 +16,7 @@ from google.protobuf import descriptor_pb2, message_factory
 import transports
 from bridges import await_metrics
 from broker import until
+from machine import UNSHARE_MOUNTS, require_mount_namespaces
 from test_api import api
 
 pytestmark = [pytest.mark.skein, pytest.mark.integration]
@@ -98,6 +99,20 @@ def state(pid):
         return {path.read_text().rsplit(") ", 1)[1][0] for path in Path(f"/proc/{pid}/task").glob("*/stat")} - {"Z"}
     except OSError:
         return set()
+
+
+def running(broker):
+    return {pid for pid in set(children(broker)) if "R" in state(pid)}
+
+
+def dead_letters(broker, name):
+    return api(broker, "GET", f"/rules/{name}/metrics")[1]["metrics"]["dead_letters"]
+
+
+def dry_run(broker, program, timeout=""):
+    sql = f"SELECT jq('{program}', payload{timeout}) AS v FROM 't'"
+    context = {"event_type": "message_publish", "topic": "t", "payload": "1"}
+    return json.dumps(api(broker, "POST", "/rule_test", {"sql": sql, "context": context})[1])
 
 
 @pytest.mark.core
@@ -243,15 +258,10 @@ def test_jq_reshapes_a_payload_and_a_bad_program_is_refused(broker):
 
 @pytest.mark.config({"rule_engine.jq_function_default_timeout": "200ms"})
 def test_a_jq_program_without_an_end_fails_alone(broker):
-    def tested(program, timeout=""):
-        sql = f"SELECT jq('{program}', payload{timeout}) AS v FROM 't'"
-        context = {"event_type": "message_publish", "topic": "t", "payload": "1"}
-        return json.dumps(api(broker, "POST", "/rule_test", {"sql": sql, "context": context})[1])
-
-    assert "time limit of 200 ms" in tested("last(repeat(1))")
-    assert "the process ended" in tested('"x" * 400000000 | length', ", 60000")
-    assert "the process ended" in tested("def f: 1 + f; f", ", 60000")
-    assert tested('"x" * 20000000 | utf8bytelength', ", 60000") == '{"v": [20000000]}'
+    assert "time limit of 200 ms" in dry_run(broker, "last(repeat(1))")
+    assert "the process ended" in dry_run(broker, '"x" * 400000000 | length', ", 60000")
+    assert "the process ended" in dry_run(broker, "def f: 1 + f; f", ", 60000")
+    assert dry_run(broker, '"x" * 20000000 | utf8bytelength', ", 60000") == '{"v": [20000000]}'
 
     create(broker, "/rules", {"id": "jq"} | rule("SELECT jq(payload, 1, 3000) AS v FROM 'in'"))
     out, device = watcher(broker), broker.client()
@@ -273,6 +283,89 @@ def test_a_running_jq_program_ends_with_the_broker(broker, number):
     broker.terminate(number)
     until(lambda: not any(state(pid) for pid in busy), "the process ends")
     broker.start()
+
+
+def start_endless_program(broker):
+    """Returns the worker, once it has used more CPU time than its start takes."""
+    create(broker, "/rules", {"id": "jq"} | rule("SELECT jq('last(repeat(1))', 1, 60000) AS v FROM 'in'"))
+    (worker,) = set(children(broker))
+    idle = cpu_ticks(worker)
+    broker.client().publish("in", "", 1)
+    until(lambda: cpu_ticks(worker) > idle + 5, "the program runs")
+    return worker
+
+
+def cpu_ticks(pid):
+    return int(Path(f"/proc/{pid}/stat").read_text().rsplit(") ", 1)[1].split()[11])
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
+def test_a_stop_of_all_processes_keeps_the_input_of_a_jq_program(broker, number):
+    worker = start_endless_program(broker)
+    os.kill(worker, number)
+    signalled = cpu_ticks(worker)
+    until(lambda: cpu_ticks(worker) > signalled + 5, "the program goes on")
+    assert broker.terminate(number) == 0
+    until(lambda: not state(worker), "the process ends")
+    broker.start()
+    until(lambda: running(broker), "the program runs again")
+    assert dead_letters(broker, "jq") == 0
+
+
+def test_a_jq_call_is_repeated_if_its_process_is_killed(broker):
+    worker = start_endless_program(broker)
+    os.kill(worker, signal.SIGKILL)
+    until(lambda: running(broker) - {worker}, "the program runs again")
+    assert dead_letters(broker, "jq") == 0
+
+
+@pytest.mark.variant
+def test_a_schema_is_compiled_again_if_its_process_is_killed(broker):
+    slow = {"name": "slow", "type": "json", "source": json.dumps({"pattern": r"\d" * 20_000})}
+    with ThreadPoolExecutor() as pool:
+        added = pool.submit(broker.ask, "POST", "/api/v5/schema_registry", slow, timeout=100)
+        (worker,) = until(lambda: running(broker), "the schema is compiled")
+        os.kill(worker, signal.SIGKILL)
+        assert "more than 3 s of CPU time" in added.exception().read().decode()
+
+
+def test_a_jq_process_that_has_grown_does_not_stay(broker):
+    assert dry_run(broker, ". + 1") == '{"v": [2]}'
+    assert children(broker)
+    assert dry_run(broker, '"x" * 50000000 | utf8bytelength', ", 60000") == '{"v": [50000000]}'
+    for pid in children(broker):
+        assert int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) <= 32 << 10
+
+
+@pytest.mark.parametrize("mebibytes", [150, 300])
+def test_jq_processes_share_what_the_cgroup_has_left(idle, tmp_path, mebibytes):
+    """A file stands in for the cgroup, in a private mount namespace. With 150 MiB, a process has the lowest limit."""
+    require_mount_namespaces()
+    if "0::" not in Path("/proc/self/cgroup").read_text():
+        pytest.skip("needs cgroup v2")
+    limit = tmp_path / "cgroup" / "memory.max"
+    limit.parent.mkdir()
+    limit.write_text(f"{mebibytes << 20}\n")
+    enter = [*UNSHARE_MOUNTS, "sh", "-ec", 'mount --bind "$0" /sys/fs/cgroup; exec "$@"', str(limit.parent)]
+    command = idle.command()
+    idle.command = lambda: [*enter, *command]
+    idle.start()
+    assert "that the machine or container has left" in dry_run(idle, '"x" * 230000000 | length', ", 60000")
+
+    names = ["a", "b", "c"]
+    for name in names:
+        create(idle, "/rules", {"id": name} | rule("SELECT jq(payload, 1, 500) AS v FROM 'in'"))
+    out, device = watcher(idle), idle.client()
+    device.publish("in", "last(repeat(1))", 1)
+    device.publish("in", ". + 1", 1)
+
+    def have_timed_out():
+        assert len(running(idle)) <= 1
+        return all(dead_letters(idle, name) for name in names)
+
+    until(have_timed_out, "each rule has had its turn", 60)
+    assert [out.message().payload for _ in names] == [b"[2]"] * len(names)
+    idle.stop()
 
 
 def test_a_schema_of_several_files_is_added_by_the_command_and_survives_a_restart(broker):
