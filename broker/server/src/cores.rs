@@ -1,6 +1,6 @@
 //! Assigns CPUs to shards.
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use broker_config::value::{Auto, CpuList};
 use broker_config::{Config, NodeConfig};
 use tracing::warn;
@@ -13,6 +13,9 @@ const BYTES_PER_HASH_THREAD: u64 = 256 << 20;
 
 /// The upper end of `authentication_settings.threads`. Further CPUs hash no passwords.
 const HASH_THREADS_MAX: usize = 64;
+
+/// The variable with the number of CPUs that a container without a quota has requested. Its cgroup has only a relative weight.
+const CPU_REQUEST: &str = "SKEIN_CPU_REQUEST";
 
 /// The CPUs of the shards.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,13 +30,25 @@ pub(crate) struct Assignment {
     pub(crate) idle_cpus: usize,
 }
 
-/// [`assign`] for this process, within its cgroup's CPU quota. To be called on a thread that is not pinned.
+/// [`assign`] for this process, within its cgroup's CPU quota, or else its [`CPU_REQUEST`]. To be called on a thread that is not pinned.
 pub(crate) fn assign_here(config: &Config) -> anyhow::Result<Assignment> {
     let available = shard_runtime::available_cores();
     // The standard library reads the quotas of cgroup v1 and v2, ancestors included, and rounds down.
     let usable = std::thread::available_parallelism().map_or(usize::MAX, usize::from);
     let quota = (usable < available.len()).then_some(usable);
+    let request = std::env::var(CPU_REQUEST).ok();
+    let request = request.map(|text| requested(&text, available.len()));
+    let quota = quota.or(request.transpose()?);
     Ok(assign(config, &available)?.with_quota(quota, &config.node))
+}
+
+/// Parses a CPU request into a quota. Kubernetes gives 0 for a pod without a request, which shares all `available` CPUs.
+fn requested(text: &str, available: usize) -> anyhow::Result<usize> {
+    let cpus = text.parse::<usize>();
+    match cpus.with_context(|| format!("{CPU_REQUEST} must be a whole number, not `{text}`"))? {
+        0 => Ok(available),
+        cpus => Ok(cpus.min(available)),
+    }
 }
 
 /// Assigns a CPU to each shard.
@@ -197,6 +212,12 @@ mod tests {
             let found = (found.shards.len(), found.free.len(), found.is_pinned);
             assert_eq!(found, expected, "{shards} {cpus} {quota:?}");
         }
+    }
+
+    #[test]
+    fn a_cpu_request_is_a_quota_within_the_machine() {
+        let quotas = ["2", "0", "100", "500m"].map(|text| requested(text, 64).ok());
+        assert_eq!(quotas, [Some(2), Some(64), Some(64), None]);
     }
 
     #[test]

@@ -189,6 +189,14 @@ def test_the_cpu_quota_limits_the_shards(idle):
     idle.stop()
 
 
+@pytest.mark.config({"node.shards": "auto", "node.io": "epoll"})
+def test_a_cpu_request_limits_the_shards(idle):
+    idle.environment["SKEIN_CPU_REQUEST"] = "2"
+    idle.start()
+    assert shard_affinities(idle) == [os.sched_getaffinity(0)], "one shard, which is not pinned"
+    idle.stop()
+
+
 @pytest.mark.core
 def test_probes_need_no_key(broker):
     assert broker.ask("GET", "/health/live", key="") == "live\n"
