@@ -90,7 +90,8 @@ def test_the_installed_service_carries_qos_2_reloads_and_logs_with_priorities(gu
     store_message(guest, ALICE)
     expect_message(guest, ALICE)
 
-    guest.run(f"echo 'mqtt.misspelt = 1' >>{CONFIG}; systemctl reload skein")
+    guest.run("systemctl reload skein")
+    guest.run(f"echo 'mqtt.misspelt = 1' >>{CONFIG}; ! systemctl reload skein")
     await_journal(guest, "warning", "config_refused")
     assert "config_read" not in guest.run("journalctl -u skein -p warning")
     assert unit(guest, "MainPID") == pid

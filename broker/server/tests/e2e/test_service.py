@@ -1,13 +1,19 @@
 """What the broker tells the service manager that started it, such as systemd."""
 
+import os
+import re
+import shlex
 import signal
 import socket
+import subprocess
 
 import pytest
 
-from broker import Broker
+from broker import Broker, binary, until
+from transports import ROOT
 
 pytestmark = [pytest.mark.skein, pytest.mark.management]
+UNIT = ROOT / "broker/server/package/skein.service"
 
 
 @pytest.fixture
@@ -41,6 +47,37 @@ def test_a_service_is_ready_reads_again_and_stops(idle, told):
     idle.expect_log("can't be applied")
     assert idle.terminate() == 0
     assert lines(told) == ["STOPPING=1"]
+
+
+def exec_reload(broker):
+    """Runs the unit's command as systemd does, with the broker's paths."""
+    line = re.search(r"(?m)^ExecReload=(.*)", UNIT.read_text().replace("\\\n", " "))[1].replace("$$", "$")
+    line = line.replace("/usr/bin/skein", binary()).replace("/etc/skein/skein.conf", str(broker.folder / "skein.conf"))
+    environment = os.environ | {"MAINPID": str(broker.process.pid)}
+    return subprocess.run(shlex.split(line), cwd=broker.folder, env=environment, capture_output=True, text=True, timeout=60)
+
+
+@pytest.mark.parametrize("has_api", [True, False], ids=["api", "no_api"])
+def test_a_reload_of_the_unit_fails_for_a_refused_file(idle, told, has_api):
+    idle.settings["api.enable"] = has_api
+    idle.expect_log("can't be applied")
+    idle.spawn()
+    assert lines(told)[0] == "READY=1"
+    file = idle.config_file()
+    valid = file.read_text()
+    for mistake in ("mqtt.max_paket_size = 1MB", "mqtt {"):
+        file.write_text(f"{valid}\n{mistake}\n")
+        refused = exec_reload(idle)
+        assert refused.returncode != 0 and "skein.conf" in refused.stdout + refused.stderr
+    assert "config_read" not in idle.log()
+    file.write_text(valid)
+    assert exec_reload(idle).returncode == 0
+    until(lambda: "config_read" in idle.log(), "the file is read")
+    idle.stop()
+
+
+def test_the_unit_goes_on_when_the_oom_killer_takes_a_worker():
+    assert "OOMPolicy=continue" in UNIT.read_text().splitlines()
 
 
 def test_a_service_says_that_it_is_alive_while_its_shards_are(idle, told):
