@@ -29,6 +29,7 @@ mod replication;
 mod rpc;
 mod seeds;
 mod stream;
+mod table_lock;
 mod ticket_keys;
 mod tls;
 mod upgrade;
@@ -62,8 +63,10 @@ use self::nodes::{Nodes, known_peers};
 use self::partitions::Partitions;
 use self::rpc::Rpc;
 use self::seeds::{SeedResolver, SeedSources};
+use self::table_lock::TableLocks;
 use self::tls::Tls;
 use self::view::SummaryCache;
+use crate::access::DynamicAccess;
 use crate::clock::wall_time;
 use crate::shards::LiveAccess;
 
@@ -73,9 +76,9 @@ pub use self::join::{JoinError, Joined};
 pub use self::level::RefusedNode;
 pub use self::nodes::DepartureError;
 pub use self::readiness::Unready;
-pub(crate) use self::replica::APPLIED;
 pub use self::rpc::FromNode;
 pub use self::seeds::{Discovery, read_seeds};
+pub use self::table_lock::{Table, TableLock};
 pub use self::tls::{ClusterTls, TlsFailure};
 pub use self::upgrade::find_older_node;
 pub use self::view::{
@@ -131,8 +134,6 @@ pub struct ClusterStart {
     pub rack: String,
     /// See [`broker_consensus::MapSettings::recover_after`].
     pub recover_after: Option<Duration>,
-    /// Whether it must reach one of its seeds before it creates a partition map.
-    pub waits_for_seeds: bool,
     /// The highest feature level that it offers.
     pub max_level: FeatureLevel,
 }
@@ -177,6 +178,7 @@ pub struct Cluster {
     evacuations: Arc<Evacuations>,
     rpc: Arc<Rpc>,
     summary: SummaryCache,
+    table_locks: Arc<TableLocks>,
     pub(crate) consensus: Consensus,
 }
 
@@ -244,14 +246,11 @@ impl Cluster {
         let routes = ticket_keys::start(&rpc, start.ticket_keys, routes);
         let routes = replica::routes(consensus.clone(), routes);
         let applied = AppliedPositions::default();
-        let routes = applied.clone().routes(routes);
+        let table_locks = TableLocks::new(Arc::clone(&rpc), applied.clone());
+        let routes = Arc::clone(&table_locks).routes(applied.clone().routes(routes));
         tokio::spawn(acceptor::serve(listener, Arc::clone(&nodes), routes));
-        tokio::spawn(replication::run(
-            replication_receiver,
-            Arc::clone(&nodes),
-            access,
-            applied,
-        ));
+        let replicate = replication::run(replication_receiver, Arc::clone(&nodes), access, applied);
+        tokio::spawn(replicate);
         Ok(Self {
             nodes,
             commands,
@@ -259,6 +258,7 @@ impl Cluster {
             evacuations,
             rpc,
             summary: SummaryCache::default(),
+            table_locks,
             consensus,
         })
     }
@@ -270,6 +270,11 @@ impl Cluster {
         request: Request<Body>,
     ) -> io::Result<Response<Body>> {
         self.rpc.send(node, request).await
+    }
+
+    /// See [`BrokerHandle::lock_table`](crate::BrokerHandle::lock_table).
+    pub(crate) async fn lock_table(&self, table: Table, access: &DynamicAccess) -> TableLock {
+        self.table_locks.lock(table, access).await
     }
 
     /// Whether this node has left the cluster.

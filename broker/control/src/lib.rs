@@ -40,12 +40,13 @@ pub use access::{TenantError, TenantRecord, TenantState, TenantStore, TenantUsag
 pub use admin::{
     Authenticated, BacklogSource, BrokerHandle, ChangeError, Changed, ConfigAction, ConfigChange,
     Guard, LoadedValues, LogLevels, MetricsSource, NodeFailure, NodeHistory, OutcomesSource,
-    ReloadRequest, SharedConfig, UNCONFIRMED, changes_of, values_of,
+    ReloadRequest, Risks, SharedConfig, UNCONFIRMED, changes_of, values_of,
 };
 pub use admin::{OfflineSession, Removal, SessionCounts, Sessions, Sightings};
 pub use backup::{
-    Archive, ArchiveError, Checkpoint, CheckpointError, Checkpoints, INSTALLATION_FILE,
-    PendingRestore, RestartDelay, RestorePlanner, restore_scheduled_archive,
+    Archive, ArchiveError, Checkpoint, CheckpointError, Checkpoints, EntryCounts,
+    INSTALLATION_FILE, RestartDelay, RestoreError, RestorePlanner, RestorePreview, RestoreReason,
+    RestoreRequest, RestoreTarget, Restored, restore_scheduled_archive,
 };
 pub use broker_consensus::Values;
 pub use clock::wall_time;
@@ -53,8 +54,8 @@ pub use cluster::{
     Cluster, ClusterError, ClusterStart, ClusterTls, ClusterView, ConfigGroup, DepartureError,
     Discovery, EvacuationError, EvacuationOrder, EvacuationState, EvacuationView, FeaturesView,
     FromNode, JoinError, Joined, MemberState, MemberView, NodeFeatures, NodePartitions,
-    PartitionsView, RefusedNode, TlsFailure, Unready, find_older_node, read_seeds,
-    set_aside_damaged_tables,
+    PartitionsView, RefusedNode, Table, TableLock, TlsFailure, Unready, find_older_node,
+    read_seeds, set_aside_damaged_tables,
 };
 pub use cluster_link::NodeId;
 pub use control::{Control, ControlSettings, StartError};
@@ -66,7 +67,9 @@ pub use monitoring::{
 pub use monitoring::{LastSeen, Presence};
 pub use monitoring::{WebhookStatus, WebhookTargets};
 pub use notified::Notified;
-pub use process::{MemoryAllowance, MemoryShortage, ProcessMetrics, is_memory_critical};
+pub use process::{
+    MemoryAllowance, MemoryShortage, ProcessMetrics, is_memory_critical, memory_left,
+};
 pub use rng::random_bytes;
 pub use shard_tls::CertificateSummary;
 pub use shards::{

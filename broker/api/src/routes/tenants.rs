@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use broker_config::TenantsConfig;
-use broker_control::{BrokerHandle, TenantError, TenantState, TenantStore};
+use broker_control::{BrokerHandle, Table, TenantError, TenantState, TenantStore};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -162,6 +162,7 @@ pub(crate) async fn set_tenant(
     let store = store(&context.broker)?;
     check_name(&store, &name)?;
     let editing = context.auth.live.edit().await;
+    let lock = context.broker.lock_table(Table::Tenants).await;
     let mut record = store.record(&name).unwrap_or_default();
     if record.state == TenantState::Removing {
         let message = "the tenant's removal is incomplete; repeat that first";
@@ -182,7 +183,7 @@ pub(crate) async fn set_tenant(
     }
     let (writer, key) = (Arc::clone(&store), name.clone());
     run_blocking(move || Ok(writer.set(&key, &record)?)).await?;
-    drop(editing);
+    drop((lock, editing));
     Ok(Json(view(&context.broker, &store, &name).await?))
 }
 

@@ -32,7 +32,7 @@ impl AppliedPositions {
         self.0.send_modify(|all| _ = all.insert(log, position));
     }
 
-    async fn until_reached(&self, ends: &[(ChangeLogId, u64)]) {
+    pub(super) async fn until_reached(&self, ends: &[(ChangeLogId, u64)]) {
         let is_reached = |all: &BTreeMap<_, _>| {
             let position = |log| all.get(log).copied().unwrap_or(0);
             ends.iter().all(|(log, end)| position(log) >= *end)

@@ -3,12 +3,13 @@
 import itertools
 import shutil
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import wire
 from broker import until
-from replicated import PERSISTENT, connect, start_all
+from replicated import PERSISTENT, connect, start_all, status, suspend
 from test_api import api, run
 from test_cluster import NODES, connected, form
 from test_managed import ADMINISTRATIVE_ACTION, BAD_USER_NAME_OR_PASSWORD, BANNED, USERS, add
@@ -158,6 +159,58 @@ def test_rules_of_one_node_hold_on_all(nodes):
         until(lambda: broker.counter("client.revoked") == 1, "the subscription is denied")
         assert client.publish("home/1", b"", 1).code == NOT_AUTHORIZED
     agree(nodes, {"user eve"})
+
+
+def at_once(nodes, change, count=12):
+    """Calls `change(node, number)` concurrently, on each node in turn."""
+    with ThreadPoolExecutor(count) as pool:
+        return list(pool.map(change, itertools.cycle(nodes), range(count)))
+
+
+def add_rules_at_once(nodes, prefix):
+    """Returns the rules, each of which `skein acl add` has confirmed."""
+    configs = {node.folder: str(node.config_file()) for node in nodes}
+
+    def add_rule(node, number):
+        rule = f"allow user eve publish {prefix}/{number}"
+        added = node.cli("acl", "add", rule, "--config", configs[node.folder])
+        assert added.returncode == 0, added.stderr
+        return rule
+
+    return set(at_once(nodes, add_rule))
+
+
+def test_concurrent_changes_on_several_nodes_lose_none(nodes):
+    rules = add_rules_at_once(nodes, "all")
+    agree(nodes, rules | {"user eve"})
+    created = at_once(nodes, lambda node, _: api(node, "POST", "/devices", {"ids": ["lamp"]}))
+    assert sorted(code for code, _ in created) == [200] + [409] * 11
+    (secret,) = [reply["data"][0]["password"].encode() for code, reply in created if code == 200]
+    assert [connack(node, client_id="lamp", user="lamp", password=secret) for node in nodes] == [0] * NODES
+
+    # Eleven requests write back the password that they have read.
+    def change(node, number):
+        return api(node, "PUT", f"{USERS}/eve", {"is_superuser": True} if number else {"password": "new"})[0]
+
+    assert at_once(nodes, change) == [200] * 12
+    for node in nodes:
+        assert connack(node, user="eve", password=b"new") == 0
+        assert api(node, "GET", f"{USERS}/eve")[1]["is_superuser"]
+
+
+@pytest.mark.variant
+def test_changes_go_on_and_lose_none_while_nodes_fail(nodes):
+    """The node with the lowest ID grants the locks, so it fails first."""
+    first, second, last = sorted(nodes, key=lambda node: status(node)["id"])
+    suspend(first)
+    rules = add_rules_at_once([second, last], "suspended")
+    first.kill()
+    rules |= add_rules_at_once([second, last], "down")
+    last.expect_log("no_majority")
+    second.kill()
+    rules |= add_rules_at_once([last], "minority")
+    start_all([first, second])
+    agree(nodes, rules | {"user eve"})
 
 
 def test_a_node_that_was_down_learns_what_has_changed(nodes):

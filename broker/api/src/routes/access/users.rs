@@ -10,7 +10,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::http::StatusCode;
 use broker_access::{HashSettings, ImportedUser, Secret, User, UserKey};
-use broker_control::{BrokerHandle, UserChange, UserStore, random_bytes};
+use broker_control::{BrokerHandle, Table, UserChange, UserStore, random_bytes};
 use serde::{Deserialize, Serialize};
 use shard_engine::{AdminQuery, ClientFilter};
 use utoipa::{IntoParams, ToSchema};
@@ -155,6 +155,15 @@ pub(super) fn write_error(error: &io::Error) -> Problem {
     Problem::unavailable(message)
 }
 
+/// Runs a blocking `task` that changes users, while no other request changes any on any node.
+pub(super) async fn write_users<T: Send + 'static>(
+    broker: &BrokerHandle,
+    task: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
+    let _lock = broker.lock_table(Table::Users).await;
+    run_blocking(task).await
+}
+
 /// Builds the stored user. This blocks if a password must be hashed.
 fn user(imported: &ImportedUser, hash_settings: HashSettings) -> Result<User, Problem> {
     let salt = random_bytes();
@@ -221,11 +230,9 @@ pub(crate) async fn add_user(
 ) -> Result<(StatusCode, Json<UserView>), Problem> {
     let (users, hash_settings) = users(&broker, &id).await?;
     let imported = imported(&new.user_id, &new.password, new.is_superuser)?;
-    let added = run_blocking(move || {
-        let user = user(
-            &imported,
-            Algorithm::hash_settings(new.algorithm, hash_settings),
-        )?;
+    let hash_settings = Algorithm::hash_settings(new.algorithm, hash_settings);
+    let user = run_blocking(move || user(&imported, hash_settings)).await?;
+    let added = write_users(&broker, move || {
         let name: Box<str> = new.user_id.into();
         let added = users.update(&name, |existing| {
             let is_new = existing.is_none();
@@ -273,21 +280,23 @@ pub(crate) async fn change_user(
     Body(changed): Body<ChangedUser>,
 ) -> Result<Json<UserView>, Problem> {
     let (users, hash_settings) = users(&broker, &id).await?;
-    let changed = run_blocking(move || {
-        let existing = users.find(&user_id).map_err(|error| read_error(&error))?;
+    let (store, name) = (Arc::clone(&users), user_id.clone());
+    let password = run_blocking(move || {
+        let existing = store.find(&name).map_err(|error| read_error(&error))?;
         if existing.ok_or_else(no_user)?.password.is_for_device() && changed.password.is_some() {
             let message =
                 "this user is an enrolled device; enrol it again with `replace` for a new secret";
             return Err(Problem::bad_request(message));
         }
-        let password = match &changed.password {
-            Some(password) => {
-                let imported = imported(&user_id, password, false)?;
-                let hash_settings = Algorithm::hash_settings(changed.algorithm, hash_settings);
-                Some(user(&imported, hash_settings)?.password)
-            }
-            None => None,
+        let Some(password) = &changed.password else {
+            return Ok(None);
         };
+        let imported = imported(&name, password, false)?;
+        let hash_settings = Algorithm::hash_settings(changed.algorithm, hash_settings);
+        Ok(Some(user(&imported, hash_settings)?.password))
+    })
+    .await?;
+    let stored = write_users(&broker, move || {
         let user_id: Box<str> = user_id.into();
         let mut is_superuser = false;
         // The user may have been deleted or modified while the password was hashed.
@@ -308,7 +317,7 @@ pub(crate) async fn change_user(
             is_superuser,
         })
     });
-    changed.await.map(Json)
+    stored.await.map(Json)
 }
 
 declare!(delete_user: access = Administrator, scope = AccessControl, cluster = ByQuery(|query| if query.get("disconnect").as_deref() == Some("true") { Broadcast(First) } else { Local }), changes_database = true);
@@ -332,7 +341,7 @@ pub(crate) async fn delete_user(
         remove::discard_will(&broker, &user_id).await?;
     }
     let name = user_id.clone();
-    let mut is_found = run_blocking(move || {
+    let mut is_found = write_users(&broker, move || {
         let removal = UserChange::Remove(name.as_str().into());
         let removed = users.update(&name, |existing| existing.and(Some(removal)));
         removed.map_err(|error| write_error(&error))

@@ -16,6 +16,7 @@ use shard_replication::PartitionId;
 
 use super::BrokerHandle;
 use crate::admin::configuration::{NodeHistory, read_changes};
+use crate::cluster::{Table, TableLock};
 
 impl BrokerHandle {
     /// Sends a request to another node's API, where it is marked with [`crate::FromNode`].
@@ -30,6 +31,16 @@ impl BrokerHandle {
     ) -> io::Result<Response<Body>> {
         let cluster = self.0.cluster.get().ok_or(io::ErrorKind::HostUnreachable)?;
         cluster.send(node, request).await
+    }
+
+    /// Waits until no node changes a table of the built-in database, and this node has the last change. Hold the lock from
+    /// reading a row until it is written, and not while a password is hashed. It never fails for lack of other nodes.
+    pub async fn lock_table(&self, table: Table) -> TableLock {
+        match self.0.cluster.get() {
+            // Boxed, to keep the futures of the API's handlers small.
+            Some(cluster) => Box::pin(cluster.lock_table(table, &self.0.access.dynamic)).await,
+            None => TableLock::default(),
+        }
     }
 
     /// A random ID of the cluster, and the nodes that its partition map counts as live. There are none while this node

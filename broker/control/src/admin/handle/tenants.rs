@@ -12,6 +12,7 @@ use super::BrokerHandle;
 use super::peers::{self, Peers};
 use crate::access::{TenantRecord, TenantState, TenantStore, TenantUsage};
 use crate::admin::configuration::NodeFailure;
+use crate::cluster::Table;
 
 /// The route that takes names, and returns a [`TenantUsage`] for each.
 const USAGE: &str = "/node/tenants/usage";
@@ -64,7 +65,9 @@ impl BrokerHandle {
             ..TenantRecord::default()
         };
         let (request, mut peers) = ((name.to_owned(), record), Peers::of(self));
+        let lock = self.lock_table(Table::Tenants).await;
         self.store_tenant(request.clone()).await?;
+        drop(lock);
         peers.ask::<()>(RECORD, &request, WRITE_TIMEOUT).await;
         Ok(peers.failed)
     }

@@ -25,7 +25,7 @@ use crate::request::{
     AuditNames, Audited, Body, EntityTag, ErrorCode, IfMatch, Parameters, Problem, run_blocking,
 };
 use crate::routes::access::acl::unreadable;
-use crate::routes::access::users::{read_error, write_error};
+use crate::routes::access::users::{read_error, write_error, write_users};
 use crate::routes::context::Context;
 use crate::routes::messages::retained::{Sweep, sweep};
 
@@ -481,7 +481,8 @@ impl Remover {
         if self.may_finish() && !names.is_empty() {
             let users = self.context.broker.stored_users();
             let changes: Vec<_> = names.into_iter().map(UserChange::Remove).collect();
-            run_blocking(move || users.change(&changes).map_err(|it| write_error(&it))).await?;
+            let write = move || users.change(&changes).map_err(|it| write_error(&it));
+            write_users(&self.context.broker, write).await?;
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::import::HASHING;
-use super::{users, write_error};
+use super::{users, write_error, write_users};
 use crate::request::{AuditNames, Audited, Body, ErrorCode, PathParams, Problem, run_blocking};
 
 /// Maximum number of users per request. A larger request is refused.
@@ -67,14 +67,17 @@ pub(crate) async fn generate_users(
     } else {
         (USERS_MAX, None)
     };
-    let data = run_blocking(move || {
+    let (data, changes): (Vec<_>, Vec<_>) = run_blocking(move || {
         let _permit = permit;
         check_names(&request.user_ids, limit)?;
         let generated = request
             .user_ids
             .into_iter()
             .map(|name| generate(name, settings));
-        let (data, changes): (Vec<_>, Vec<_>) = generated.collect::<Result<_, Problem>>()?;
+        generated.collect()
+    })
+    .await?;
+    write_users(&broker, move || {
         let existing = if request.replace {
             users.change(&changes).map(|()| None)
         } else {
@@ -85,7 +88,7 @@ pub(crate) async fn generate_users(
                 format!("the user `{name}` already exists; `replace` gives it a new secret");
             return Err(Problem::new(ErrorCode::AlreadyExists, message));
         }
-        Ok(data)
+        Ok(())
     })
     .await?;
     let headers = [(header::CACHE_CONTROL, "no-store")];
