@@ -1,12 +1,12 @@
 //! Graceful shutdown: disconnect clients, leave the cluster, stop the shards.
 
-use core::pin::pin;
 use core::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use broker_control::Control;
 use broker_integration::Integration;
 use shard_runtime::{EndError, StopSignal};
+use tokio::sync::Notify;
 use tokio::task::{JoinError, JoinHandle};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info};
@@ -54,37 +54,50 @@ pub(crate) struct Shutdown<'a> {
 
 impl Shutdown<'_> {
     /// Stops the shards, and leaves the cluster once they have no clients. Leaving earlier would
-    /// strand publishes whose acknowledgements depend on other nodes.
+    /// strand publishes whose acknowledgements depend on other nodes. A second signal ends both at once.
     pub(crate) async fn execute(self, control: &Control) -> anyhow::Result<()> {
-        let stop = self.stop;
-        let mut stopped = pin!(self.stop_shards());
-        let early = tokio::select! {
-            result = &mut stopped => Some(result),
-            () = until_clients_gone(stop) => None,
+        let (stop, has_ended) = (self.stop, Notify::new());
+        stop.stop();
+        let shards = async {
+            let result = stop_shards(stop, self.grace, &mut *self.ended).await;
+            has_ended.notify_one();
+            result
         };
-        // The ended connections are counted by now, and the other nodes still copy the totals.
-        _ = timeout(USAGE_STORE_TIME, control.flush_tenant_usage()).await;
-        control.leave_cluster().await;
-        match early {
-            Some(result) => result,
-            None => stopped.await,
-        }
+        let leave = async {
+            tokio::select! {
+                () = has_ended.notified() => {}
+                () = until_clients_gone(stop) => {}
+            }
+            // The ended connections are counted by now, and the other nodes still copy the totals.
+            _ = timeout(USAGE_STORE_TIME, control.flush_tenant_usage()).await;
+            control.leave_cluster().await;
+        };
+        let signal = tokio::select! {
+            (result, ()) = async { tokio::join!(shards, leave) } => {
+                result?;
+                info!(code = "broker_stopped", "Skein has stopped");
+                return Ok(());
+            }
+            signal = self.signals.next() => signal,
+        };
+        info!(
+            code = "broker_halted",
+            signal, "Skein is stopping immediately"
+        );
+        halt_shards(stop, self.ended).await;
+        bail!(BY_SECOND_SIGNAL)
     }
 
-    /// Shuts down a copy that was confirmed, and asks for the restart that ends its hold.
-    pub(crate) async fn after_confirmation(
+    /// Shuts down, and asks for a restart.
+    pub(crate) async fn restart(
         self,
         control: &Control,
         integration: &Integration,
+        reason: &'static str,
     ) -> anyhow::Result<()> {
-        info!(
-            code = "copy_confirmed",
-            "This copy is confirmed as the real broker, and restarts"
-        );
         prepare_shutdown(control, integration).await;
         control.stop_sampling();
         self.execute(control).await?;
-        let reason = "the confirmed copy connects to outside systems at its next start";
         Err(anyhow!(service::Restart(reason)))
     }
 
@@ -106,28 +119,28 @@ impl Shutdown<'_> {
         sleep(API_DRAIN_TIME).await;
         anyhow!("{cause}; check the disk, and start the broker again")
     }
+}
 
-    /// Stops the shards gracefully, or at once when they stall or a second signal comes.
-    async fn stop_shards(self) -> anyhow::Result<()> {
-        self.stop.stop();
-        let reason = tokio::select! {
-            result = &mut *self.ended => {
-                joined(result)?;
-                info!(code = "broker_stopped", "Skein has stopped");
-                return Ok(());
-            }
-            signal = self.signals.next() => {
-                info!(code = "broker_halted", signal, "Skein is stopping immediately");
-                BY_SECOND_SIGNAL
-            }
-            () = until_stalled(self.stop, self.grace) => {
-                "the shards did not stop within `shutdown.grace_period`"
-            }
-        };
-        self.stop.halt();
-        // The shutdown has failed regardless of their result.
-        _ = timeout(HALT_TIME, self.ended).await;
-        bail!(reason)
+/// Waits for the shards to stop gracefully, and halts them when they stall.
+async fn stop_shards(
+    stop: &StopSignal,
+    grace: Duration,
+    ended: &mut JoinHandle<Result<(), EndError>>,
+) -> anyhow::Result<()> {
+    tokio::select! {
+        result = &mut *ended => return joined(result),
+        () = until_stalled(stop, grace) => {}
+    }
+    halt_shards(stop, ended).await;
+    bail!("the shards did not stop within `shutdown.grace_period`")
+}
+
+/// Stops the shards at once. The shutdown has failed regardless of their result.
+async fn halt_shards(stop: &StopSignal, ended: &mut JoinHandle<Result<(), EndError>>) {
+    stop.halt();
+    // A handle must not be polled again after its result.
+    if !ended.is_finished() {
+        _ = timeout(HALT_TIME, ended).await;
     }
 }
 

@@ -1,6 +1,8 @@
 //! Handing over the partitions before this node stops, or leaves the cluster.
 
 use core::time::Duration;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use cluster_link::NodeId;
 use shard_replication::{Command, MapError, PartitionMap};
@@ -15,6 +17,9 @@ use super::nodes::{Departure, DepartureError};
 /// How long a stopping node waits for its failover. The others can complete that without it.
 const STOP_TIME: Duration = Duration::from_secs(1);
 
+/// How long one of two nodes may take to hand over. After that, the other recovers because of the stop notice.
+const HANDOVER_TIME: Duration = Duration::from_secs(5);
+
 /// How long a leaving node waits to be removed from the map.
 const LEAVE_TIME: Duration = Duration::from_secs(5);
 
@@ -23,9 +28,13 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 impl Cluster {
     /// Announces this node's shutdown, so that the others take over its partitions without the failover timeout.
+    /// One of two nodes hands over, because the other is no majority.
     pub async fn leave(&self) {
+        _ = timeout(STOP_TIME, self.consensus.announce_stop()).await;
+        if let Some(successor) = self.successor() {
+            _ = timeout(HANDOVER_TIME, self.hand_over_to(successor)).await;
+        }
         let resigned = async {
-            self.consensus.announce_stop().await;
             if self.can_fail_over() {
                 self.nodes.set_departure(Some(Departure::Stop));
             }
@@ -88,6 +97,66 @@ impl Cluster {
             }
         };
         Ok(timeout(LEAVE_TIME, removed).await.is_ok())
+    }
+
+    /// The other of two voters, if it can take over all partitions and no third node has a replica.
+    fn successor(&self) -> Option<NodeId> {
+        let (own, map) = (self.nodes.own.node, self.committed_map()?);
+        let voters = self.consensus.overview().voters;
+        let mut voters: BTreeSet<_> = voters.iter().filter_map(|it| NodeId::parse(it)).collect();
+        let is_pair = voters.len() == 2
+            && map
+                .partitions()
+                .all(|(_, it)| it.replicas.is_subset(&voters))
+            && voters.remove(&own);
+        let other = voters.pop_first().filter(|_| is_pair)?;
+        let has_all = map.partitions().all(|(_, it)| it.isr.contains(&other));
+        (has_all && map.importing().next().is_none() && self.is_serving(other)).then_some(other)
+    }
+
+    /// Leaves the partition map and then gives up the vote, so that the other node needs this one for neither commits nor a majority.
+    ///
+    /// The map removes a node only while another is live and in sync. So if both stop at once, at most one hands over. The
+    /// store keeps its replicas, and the node registers again at its next start.
+    async fn hand_over_to(&self, successor: NodeId) {
+        let own = self.nodes.own.node;
+        let is_registered = || {
+            self.committed_map()
+                .is_some_and(|it| it.registration(own).is_some())
+        };
+        let has_vote = || self.consensus.overview().voters.contains(&own.to_string());
+        self.nodes.set_departure(Some(Departure::Leave));
+        while is_registered() {
+            if !self.is_serving(successor) {
+                return;
+            }
+            sleep(PAUSE).await;
+        }
+        self.evacuations.announce_weight(0);
+        while has_vote() {
+            if !self.is_serving(successor) {
+                return;
+            }
+            sleep(PAUSE).await;
+        }
+        self.consensus.until_converged().await;
+        info!(
+            code = "node_handed_over",
+            "This node has handed its partitions and its vote to the other node"
+        );
+    }
+
+    /// Whether another node is up, is not draining, and is live in the map with its present process.
+    fn is_serving(&self, id: NodeId) -> bool {
+        self.committed_map().is_some_and(|map| {
+            map.live_node(id)
+                .is_some_and(|it| it.weight > 0 && self.nodes.is_up(it.member))
+        })
+    }
+
+    fn committed_map(&self) -> Option<Arc<PartitionMap>> {
+        let state = self.consensus.applied()?.state;
+        state.partitions.as_ref().map(|it| Arc::clone(&it.map))
     }
 
     /// Whether this node is live in the map, and the other live voters are a majority.

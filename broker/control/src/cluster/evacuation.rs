@@ -329,7 +329,7 @@ impl Evacuations {
     }
 
     /// Announces a weight to the shards and to other nodes.
-    fn announce_weight(&self, weight: u16) {
+    pub(super) fn announce_weight(&self, weight: u16) {
         self.nodes.set_weight(weight);
         // If the gossip task has ended, the node is shutting down.
         _ = self.commands.try_send(GossipCommand::Weight(weight));

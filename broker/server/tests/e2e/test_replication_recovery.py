@@ -49,19 +49,12 @@ def wait_for_imports(nodes):
     until(lambda: not any(any(node.folder.glob("data/imports/*")) for node in nodes), "all is imported", 40, 0.1)
 
 
-@pytest.mark.parametrize("is_graceful", [False, pytest.param(True, marks=pytest.mark.variant)])
-def test_one_of_two_nodes_continues_and_the_other_returns_without_repeating_anything(
-    start, tmp_path, idle, is_graceful
-):
-    settings = {} if is_graceful else {"cluster.recover_after": "5s"}
-    survivor, victim = nodes = form(start, tmp_path, idle, settings, shards=(1, 2))
+def test_one_of_two_nodes_continues_and_the_other_returns_without_repeating_anything(start, tmp_path, idle):
+    survivor, victim = nodes = form(start, tmp_path, idle, {"cluster.recover_after": "5s"}, shards=(1, 2))
     subscribe(victim, DEVICES)
     publish(victim, b"before")
     survivor.expect_log("no_majority")
-    if is_graceful:
-        victim.stop()
-    else:
-        victim.kill()
+    victim.kill()
     wait_for_recovery(survivor)
     publish(survivor, b"alone")
     assert survivor.client().publish("state", b"kept", 1, retain=True).code in (0, 0x10)

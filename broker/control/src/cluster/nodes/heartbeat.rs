@@ -4,7 +4,7 @@ use core::num::NonZeroU16;
 
 use cluster_link::NodeId;
 use cluster_link::membership::Profile;
-use shard_replication::{Command, Health, Heartbeat, PartitionMap, Stalls};
+use shard_replication::{Command, Health, Heartbeat, Member, PartitionMap, Stalls};
 
 use super::channels::Channels;
 use super::{MemberState, Nodes, Table};
@@ -23,6 +23,13 @@ impl Nodes {
     pub(in crate::cluster) fn set_departure(&self, departure: Option<Departure>) {
         self.table().departure = departure;
         self.report_now.notify_one();
+    }
+
+    /// Whether this incarnation of another node is up.
+    pub(in crate::cluster) fn is_up(&self, member: Member) -> bool {
+        self.table().nodes.iter().any(|it| {
+            (it.id, it.run, it.state) == (member.node, member.incarnation.0, MemberState::Up)
+        })
     }
 
     /// Sets the sessions per second that an evacuation or a rebalance moves; zero without one.
