@@ -58,7 +58,7 @@ pub(crate) struct Declaration {
     pub(crate) audited: AuditedRequests,
     /// Whether a tenant's key may call it. The handler must then keep to the request's [`Namespace`](crate::auth::Namespace).
     pub(crate) admits_tenants: bool,
-    /// Whether it changes the built-in users, ACL rules or bans, which puts a pending restore on hold.
+    /// Whether it changes the built-in users, ACL rules or bans. Its response waits until that is in force.
     pub(crate) changes_database: bool,
     /// Whether it opens a WebSocket, so that the token may come as a subprotocol.
     pub(crate) is_websocket: bool,

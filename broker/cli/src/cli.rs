@@ -29,7 +29,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 
-pub use backup::BackupCommand;
+pub use backup::{BackupCommand, Reason, RestoreArguments};
 pub use bridges::{
     ActionsCommand, BridgeCommand, BridgeFile, BridgeId, BridgesCommand, DeadLetterOwner,
     DeadLettersCommand,
@@ -338,7 +338,7 @@ pub enum DataCommand {
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
     },
-    /// Import an archive atomically; exit code 2 if nothing was imported. With `--from emqx-api URL`, copy the data of a
+    /// Restore an archive into a stopped broker's data directory; exit code 2 if that fails or is refused. With `--from emqx-api URL`, copy the data of a
     /// running EMQX into a running broker; exit code 1 if an item was refused, 2 if a broker can't be reached
     Import(ImportArguments),
     /// Save all that is readable into a new data directory, leaving the original unchanged; exit code 1 if data was

@@ -28,6 +28,9 @@ use crate::{DataCommand, DataFolder, Outcome};
 /// The advice that follows a report of damage.
 const REPAIR: &str = "`skein data repair` saves all that is readable into a new data directory";
 
+/// The refusal of a restore over existing data.
+const NO_REASON: &str = "to restore, say what has happened: add `--reason` with `mistake`, `lost-disk`, `drill` or `lost-site`";
+
 /// Runs `skein data`. With `--json`, errors of the offline commands go to `out` as JSON.
 ///
 /// # Errors

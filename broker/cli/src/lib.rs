@@ -70,7 +70,7 @@ pub use cli::{CutoverArguments, CutoverCommand};
 pub use cli::{DashboardCommand, DemoArguments};
 pub use cli::{DelayedCommand, SchemasCommand};
 pub use cli::{DevicesCommand, EnrolArguments, RemoveArguments};
-pub use cli::{ImportArguments, MigrateArguments, OtherBroker};
+pub use cli::{ImportArguments, MigrateArguments, OtherBroker, Reason, RestoreArguments};
 pub use cli::{NewRule, RuleEngineCommand, RuleSample};
 pub use cli::{OnePlugin, PluginsCommand};
 pub use cli::{

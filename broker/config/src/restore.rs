@@ -1,13 +1,19 @@
 //! What the restore of an archive does to the run-time settings.
 //!
-//! Access control keeps its present state, because an older one may admit somebody who was locked out since. Only a list
-//! of authenticators or ACL sources that is empty by now returns.
+//! After a mistake, access control keeps its present state, because an older one may admit somebody who was locked out since.
+//! Only a list of authenticators or ACL sources that is empty by now returns. The values that belong to the node always stay.
 
 use core::fmt;
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
 
 use serde_json::Value;
 
+use crate::changes::segments;
+use crate::check::segment;
+use crate::node::Scalar;
+use crate::value::{Bind, Value as _};
 use crate::{
     Change, Changes, FileSnapshot, Scope, ended_protection, is_at_or_below, load_snapshot,
     written_values,
@@ -33,30 +39,30 @@ const ACCESS: [&str; 16] = [
     "tenants",
 ];
 
-/// What becomes of the settings that a broker has already.
+/// What becomes of the access settings of an archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PresentSettings {
-    /// They stay, and none of the archive is taken.
-    Keep,
-    /// See [`Changes::merged_with`].
+pub enum ArchivedAccess {
+    /// The present ones stay.
+    Ignore,
+    /// They are [merged](Changes::merged_with) with the present ones, like all other settings.
     Merge,
-    /// Those of the archive take their place.
+    /// They take the place of the present ones.
     Replace,
 }
 
 /// How an archive is restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestoreMode {
-    /// The rule for all but access control.
-    pub present: PresentSettings,
-    /// Whether access control returns to the state of the archive.
-    pub include_access: bool,
+    /// The rule for access control.
+    pub access: ArchivedAccess,
     /// Whether the node belongs to a cluster, whose replicated settings no restore changes.
     pub is_member: bool,
+    /// Whether this node has made the archive. Only then do the changes of [`Scope::Node`] return.
+    pub is_same_node: bool,
 }
 
 /// The settings after a restore, and how they differ. It displays as lines for the operator.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestorePlan {
     /// The new run-time changes.
     pub changes: Changes,
@@ -66,16 +72,28 @@ pub struct RestorePlan {
     pub removed: Vec<String>,
     /// The keys that stay as they are, although the archive differs.
     pub kept: Vec<String>,
+    /// Those of `kept` that have no value now, and had one.
+    pub still_deleted: Vec<String>,
+    /// The keys whose archived values belong to one node, and are not taken.
+    pub left_out: Vec<String>,
     /// The outside systems that the new settings write to or take messages from.
     pub outside: Vec<String>,
-    /// The access control that ends, for which the restore needs confirmation.
+    /// The protection that ends, for which the restore needs confirmation.
     pub ended: Vec<String>,
-    include_access: bool,
+    /// For each archived address on which this machine can't listen, the reason and the remedy. The broker would not start.
+    pub unusable: Vec<String>,
+}
+
+/// An enabled listener with an IP address.
+struct Socket {
+    key: String,
+    address: SocketAddr,
+    is_udp: bool,
 }
 
 impl RestorePlan {
-    /// Plans a restore. Without `present` settings, all are taken from the archive. Without the configuration `file`, nobody
-    /// knows which authenticators and ACL sources were deleted, and none returns.
+    /// Plans a restore. `present` is `None` for an empty data directory. Without the configuration `file`, nobody knows which
+    /// authenticators and ACL sources were deleted, and none returns.
     #[must_use]
     pub fn new(
         file: Option<&FileSnapshot>,
@@ -84,13 +102,44 @@ impl RestorePlan {
         mode: RestoreMode,
         environment: impl IntoIterator<Item = (String, String)>,
     ) -> Self {
-        let changes = match present {
-            None => archived.clone(),
-            Some(present) if mode.present == PresentSettings::Keep => present.clone(),
-            Some(present) => merged(file, present, archived, mode),
-        };
         let (no_file, no_changes) = (FileSnapshot::default(), Changes::default());
+        let (own, is_empty) = (file.unwrap_or(&no_file), present.is_none());
         let present = present.unwrap_or(&no_changes);
+        let environment: Vec<_> = environment.into_iter().collect();
+        let values = |changes: &Changes| written_values(own, changes, environment.clone());
+        let (taken, mut left_out) = transferable(own, present, archived, mode);
+        let mut changes = merged(file, present, &taken, mode);
+        keep_node_values(&mut changes, own, present);
+
+        let (before, then, after) = (values(present), values(archived), values(&changes));
+        left_out.retain(|key| value_at(&then, key) != value_at(&after, key));
+        let mut plan = Self::compare(present, archived, changes, mode);
+        plan.kept.retain(|key| !left_out.contains(key));
+        let is_deleted =
+            |key: &&String| value_at(&after, key).is_null() && !value_at(&then, key).is_null();
+        plan.still_deleted = plan.kept.iter().filter(is_deleted).cloned().collect();
+        if mode.access != ArchivedAccess::Ignore {
+            let ended = |from: &Changes| ended_between(own, from, &plan.changes, &environment);
+            let mut keys = plan.restored.iter().chain(&plan.removed);
+            let mut all = Vec::new();
+            if !is_empty && keys.any(|key| is_access(key)) {
+                all = ended(present);
+            }
+            // The other node may have had protection that the cluster lacks.
+            let is_of_node = |key: &String| archived.0.get(key).is_some_and(is_for_one_node);
+            if is_empty && left_out.iter().any(|key| is_access(key) && is_of_node(key)) {
+                all = ended(archived);
+            }
+            plan.ended = all;
+        }
+        plan.left_out = left_out;
+        plan.outside = outside_systems(&after);
+        plan.unusable = unusable_addresses(&before, &after, file.is_some());
+        plan
+    }
+
+    /// A plan with the keys that `changes` restores, removes and keeps.
+    fn compare(present: &Changes, archived: &Changes, changes: Changes, mode: RestoreMode) -> Self {
         let value = |of: &Changes, key: &str| of.0.get(key).map(|it| it.value.clone());
         let mut kept = [
             archived.keys_not_in(&changes),
@@ -102,53 +151,42 @@ impl RestorePlan {
         kept.dedup();
         let mut removed = present.keys_not_in(&changes);
         removed.retain(|key| !changes.0.contains_key(*key));
-        // A list whose entries return loses its run-time value if it then equals the file's.
-        let is_list = |key: &mut &str| !mode.include_access && is_access(key);
+        // What returns from the file does so by losing its run-time value.
+        let returns = |key: &mut &str| {
+            mode.access != ArchivedAccess::Replace || is_deletion(&present.0[*key])
+        };
         let mut restored = changes.keys_not_in(present);
-        restored.extend(removed.extract_if(.., is_list));
+        restored.extend(removed.extract_if(.., returns));
         restored.sort_unstable();
         let [restored, removed, kept] = [restored, removed, kept]
             .map(|keys| keys.into_iter().map(str::to_owned).collect::<Vec<_>>());
-        let file = file.unwrap_or(&no_file);
-        let environment: Vec<_> = environment.into_iter().collect();
-        let changes_access = restored.iter().chain(&removed).any(|key| is_access(key));
-        let ended = if mode.include_access && changes_access {
-            ended_between(file, present, &changes, &environment)
-        } else {
-            Vec::new()
-        };
-        let values = written_values(file, &changes, environment);
         Self {
             changes,
             restored,
             removed,
             kept,
-            outside: outside_systems(&values),
-            ended,
-            include_access: mode.include_access,
+            ..Self::default()
         }
     }
 }
 
 impl fmt::Display for RestorePlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut kept = self.kept.clone();
+        kept.retain(|key| !self.still_deleted.contains(key));
         let lists = [
             ("settings restored", &self.restored),
             ("settings removed", &self.removed),
-            ("settings kept, although the archive differs", &self.kept),
+            ("settings that stay deleted", &self.still_deleted),
+            ("settings kept, although the archive differs", &kept),
+            ("settings of one node, left out", &self.left_out),
             ("outside systems", &self.outside),
         ];
         for (title, keys) in lists.into_iter().filter(|it| !it.1.is_empty()) {
             writeln!(f, "{title}: {}", keys.join(", "))?;
         }
-        for ended in &self.ended {
-            writeln!(f, "warning: {ended}")?;
-        }
-        f.write_str(if self.include_access {
-            "MQTT users, ACL rules and bans: merged; old passwords and deleted ones return, and those added since stay"
-        } else {
-            "MQTT users, ACL rules and bans: kept, and deleted ones stay deleted; only the archive's other ones are added"
-        })
+        let mut ended = self.ended.iter();
+        ended.try_for_each(|ended| writeln!(f, "warning: {ended}"))
     }
 }
 
@@ -204,6 +242,54 @@ fn is_access(key: &str) -> bool {
     ACCESS.iter().any(|section| is_at_or_below(key, section))
 }
 
+fn is_deletion(change: &Change) -> bool {
+    change.value == "null"
+}
+
+fn is_for_one_node(change: &Change) -> bool {
+    change.scope == Scope::Node
+}
+
+fn value_at<'v>(values: &'v Value, key: &str) -> &'v Value {
+    let path = segments(key).unwrap_or_default();
+    path.iter().fold(values, |it, name| &it[name])
+}
+
+/// The archived changes that may reach the node with the file `own`, and the keys of the others.
+fn transferable(
+    own: &FileSnapshot,
+    present: &Changes,
+    archived: &Changes,
+    mode: RestoreMode,
+) -> (Changes, Vec<String>) {
+    let mut taken = archived.clone();
+    let mut left_out = taken.remove_node_values(own);
+    let of_other_node = |_: &String, it: &mut Change| !mode.is_same_node && is_for_one_node(it);
+    left_out.extend(taken.0.extract_if(.., of_other_node).map(|it| it.0));
+    left_out.sort_unstable();
+    // What the node has already is not another's.
+    for (key, change) in &present.0 {
+        if archived.0.get(key).map(|it| &it.value) == Some(&change.value) {
+            taken.0.insert(key.clone(), change.clone());
+        }
+    }
+    (taken, left_out)
+}
+
+/// Gives the keys that belong to the node their present run-time values again.
+fn keep_node_values(changes: &mut Changes, own: &FileSnapshot, present: &Changes) {
+    let values = |changes: &Changes| written_values(own, changes, []);
+    let (before, after) = (values(present), values(changes));
+    for key in present.clone().remove_node_values(own) {
+        let value = value_at(&before, &key);
+        let origin = present.0.iter().rfind(|it| is_at_or_below(&key, it.0));
+        if let Some((_, origin)) = origin.filter(|_| value != value_at(&after, &key)) {
+            let (value, origin) = (value.to_string(), origin.clone());
+            changes.set(key, Change { value, ..origin });
+        }
+    }
+}
+
 fn merged(
     file: Option<&FileSnapshot>,
     present: &Changes,
@@ -215,16 +301,19 @@ fn merged(
     let shared = scopes.find(|scope| mode.is_member && matches!(scope, Scope::Cluster(_)));
     let mut taken = archived.clone();
     taken.0.retain(|_, change| Some(change.scope) != shared);
+    let then = written_values(file.unwrap_or(&FileSnapshot::default()), archived, []);
     let mut kept = present.clone();
     kept.0.retain(|key, change| {
-        let stays = if is_access(key) {
-            !mode.include_access
-        } else {
-            mode.present == PresentSettings::Merge
+        let stays = match mode.access {
+            ArchivedAccess::Ignore if is_access(key) => true,
+            ArchivedAccess::Replace if is_access(key) => false,
+            ArchivedAccess::Ignore | ArchivedAccess::Merge | ArchivedAccess::Replace => {
+                !is_deletion(change) || value_at(&then, key).is_null()
+            }
         };
         stays || Some(change.scope) == shared
     });
-    if mode.include_access {
+    if mode.access != ArchivedAccess::Ignore {
         return kept.merged_with(&taken);
     }
     taken.0.retain(|key, _| !is_access(key));
@@ -244,7 +333,7 @@ fn return_deleted_providers(changes: &mut Changes, file: &FileSnapshot, archived
     let lists = ["authentication", "authorization.sources"].map(str::to_owned);
     for key in lists.into_iter().chain(gateways) {
         let list = |values: &Value| {
-            let found = key.split('.').fold(values, |it, name| &it[name]);
+            let found = value_at(values, &key);
             let single = found.is_object().then(|| vec![found.clone()]);
             single
                 .or_else(|| found.as_array().cloned())
@@ -276,9 +365,65 @@ fn names(section: &Value) -> impl Iterator<Item = &String> {
     fields.filter(|it| it.1.is_object()).map(|it| it.0)
 }
 
+/// The `enable` field of a section, if it is set.
+fn enable(section: &Value) -> Option<bool> {
+    section["enable"].to_string().trim_matches('"').parse().ok()
+}
+
+fn is_enabled(section: &Value) -> bool {
+    enable(section).unwrap_or(true)
+}
+
+/// The listeners of MQTT and of the gateways. They are read without validation, which would need the broker's secrets.
+fn sockets(values: &Value) -> Vec<Socket> {
+    let gateways = names(&values["gateway"]).filter(|it| is_enabled(&values["gateway"][*it]));
+    let mut sections = vec!["listeners".to_owned()];
+    sections.extend(gateways.map(|name| format!("gateway.{name}.listeners")));
+    let mut all = Vec::new();
+    for section in sections {
+        let kinds = value_at(values, &section);
+        for kind in names(kinds) {
+            for name in names(&kinds[kind]).filter(|it| is_enabled(&kinds[kind][*it])) {
+                let text = kinds[kind][name]["bind"].to_string();
+                let bind = Bind::parse(&Scalar::text(text.trim_matches('"')));
+                all.extend(bind.map(|Bind(address)| Socket {
+                    key: format!("{section}.{kind}.{}.bind", segment(name)),
+                    address,
+                    is_udp: ["dtls", "quic", "udp"].contains(&kind.as_str()),
+                }));
+            }
+        }
+    }
+    all
+}
+
+/// Tries the addresses that only `after` has. A port in use counts only if the file `is_known`, and the broker does not hold it.
+fn unusable_addresses(before: &Value, after: &Value, is_known: bool) -> Vec<String> {
+    let own = sockets(before);
+    let problem = |socket: Socket| {
+        let (key, address, mut tried) = (&socket.key, socket.address, socket.address);
+        if own.iter().any(|it| it.address == address) {
+            return None;
+        }
+        if !is_known || own.iter().any(|it| it.address.port() == address.port()) {
+            tried.set_port(0);
+        }
+        let error = if socket.is_udp {
+            UdpSocket::bind(tried).err()?
+        } else {
+            TcpListener::bind(tried).err()?
+        };
+        // The broker may have a capability for low ports that this process lacks.
+        (error.kind() != ErrorKind::PermissionDenied).then(|| {
+            format!(
+                "this machine can't listen on the archive's {address}: {error}; write `{key} = \"ADDRESS:PORT\"` in the configuration file"
+            )
+        })
+    };
+    sockets(after).into_iter().filter_map(problem).collect()
+}
+
 fn outside_systems(values: &Value) -> Vec<String> {
-    let enable = |it: &Value| it["enable"].to_string().trim_matches('"').parse::<bool>();
-    let is_enabled = |it: &Value| enable(it).unwrap_or(true);
     let mut all = Vec::new();
     for kind in names(&values["connectors"]) {
         let connectors = &values["connectors"][kind];
@@ -297,7 +442,9 @@ fn outside_systems(values: &Value) -> Vec<String> {
         ("OpenTelemetry metrics", &values["opentelemetry"]["metrics"]),
         ("OpenTelemetry logs", &values["opentelemetry"]["logs"]),
     ];
-    let enabled = exporters.into_iter().filter(|it| enable(it.1) == Ok(true));
+    let enabled = exporters
+        .into_iter()
+        .filter(|it| enable(it.1) == Some(true));
     all.extend(enabled.map(|it| it.0.to_owned()));
     all
 }
@@ -309,9 +456,18 @@ mod tests {
     use crate::document::parse_value;
 
     const MERGE: RestoreMode = RestoreMode {
-        present: PresentSettings::Merge,
-        include_access: false,
+        access: ArchivedAccess::Ignore,
         is_member: false,
+        is_same_node: true,
+    };
+    const WITH_ACCESS: RestoreMode = RestoreMode {
+        access: ArchivedAccess::Replace,
+        ..MERGE
+    };
+    const STANDBY: RestoreMode = RestoreMode {
+        access: ArchivedAccess::Merge,
+        is_same_node: false,
+        ..MERGE
     };
 
     fn changes(values: &[(&str, &str)]) -> Changes {
@@ -349,16 +505,14 @@ mod tests {
         let merged = plan("{}", &present, &archived, MERGE);
         assert_eq!(merged.restored, ["mqtt.max_inflight"]);
         assert!(merged.removed.is_empty() && merged.kept.len() == 6);
-        let mut mode = RestoreMode {
-            present: PresentSettings::Replace,
-            ..MERGE
-        };
-        let replaced = plan("{}", &present, &archived, mode);
-        let expected = changes(&[access[0], access[1], ("mqtt.max_inflight", "7")]);
-        assert_eq!(replaced.changes, expected);
-        assert_eq!(replaced.removed, ["log.level"]);
-        mode.include_access = true;
-        assert_eq!(plan("{}", &present, &archived, mode).changes, archived);
+        for key in ["api.keys.leaked", "listeners.tcp.open"] {
+            assert!(merged.still_deleted.iter().any(|it| it == key), "{key}");
+        }
+        let replaced = plan("{}", &present, &archived, WITH_ACCESS);
+        assert_eq!(replaced.removed, ["authentication"]);
+        assert_eq!(replaced.kept, ["log.level"]);
+        let lost = plan("{}", &present, &archived, STANDBY);
+        assert_eq!(lost.kept, ["authentication", "log.level"]);
     }
 
     #[test]
@@ -367,13 +521,51 @@ mod tests {
             ("authentication", "[{backend = built_in_database}]"),
             ("authorization.sources", "[{type = built_in_database}]"),
         ]);
-        let (old, mut mode) = (Changes::default(), MERGE);
-        assert!(plan("{}", &present, &old, mode).ended.is_empty());
-        mode.include_access = true;
-        assert!(plan("{}", &present, &present, mode).ended.is_empty());
-        let text = plan("{}", &present, &old, mode).to_string();
+        let old = Changes::default();
+        assert!(plan("{}", &present, &old, MERGE).ended.is_empty());
+        assert!(plan("{}", &present, &present, WITH_ACCESS).ended.is_empty());
+        let text = plan("{}", &present, &old, WITH_ACCESS).to_string();
         assert!(text.contains("warning: authentication ends"), "{text}");
         assert!(text.contains("warning: the ACL ends"), "{text}");
+    }
+
+    #[test]
+    fn a_deleted_rule_of_the_file_returns() {
+        let file = "{rule_engine.rules.a.sql = x}";
+        let present = changes(&[("rule_engine.rules.a", "null")]);
+        let plan = plan(file, &present, &Changes::default(), MERGE);
+        assert_eq!(plan.restored, ["rule_engine.rules.a"]);
+        assert_eq!(plan.changes, Changes::default());
+    }
+
+    #[test]
+    fn the_values_of_a_node_stay_on_it() {
+        let mut archived = changes(&[
+            ("listeners.tcp.a.bind", r#""192.0.2.1:1883""#),
+            ("log.level", "debug"),
+            ("mqtt.max_inflight", "7"),
+            ("node.weight", "2"),
+        ]);
+        archived.0.get_mut("log.level").unwrap().scope = Scope::Node;
+        let own = [("listeners.tcp.a.bind", "2"), ("node.weight", "3")];
+        let file = "{listeners.tcp.a.bind = 1}";
+        let other = plan(file, &changes(&own), &archived, STANDBY);
+        assert_eq!(other.restored, ["mqtt.max_inflight"]);
+        assert_eq!(other.left_out, [own[0].0, "log.level", own[1].0]);
+        let same = plan(file, &changes(&own), &archived, WITH_ACCESS);
+        assert_eq!(same.left_out, [own[0].0, own[1].0]);
+        assert!(same.removed.is_empty() && same.unusable.is_empty());
+    }
+
+    #[test]
+    fn an_address_that_is_in_use_is_named_with_its_key() {
+        let other = TcpListener::bind("127.0.0.1:0").unwrap();
+        let bind = format!("{{bind = \"{}\"}}", other.local_addr().unwrap());
+        let (none, archived) = (Changes::default(), changes(&[("listeners.tcp.a", &bind)]));
+        let unusable = plan("{}", &none, &archived, STANDBY).unusable.concat();
+        assert!(unusable.contains("`listeners.tcp.a.bind = "), "{unusable}");
+        let file = "{listeners.tcp.a.bind = 1}";
+        assert!(plan(file, &none, &archived, STANDBY).unusable.is_empty());
     }
 
     #[test]

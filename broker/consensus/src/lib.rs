@@ -36,5 +36,5 @@ pub use consensus::{Applied, Consensus, Overview, ProposeError, Settings, Unavai
 pub use host::{Host, Peer};
 pub use map::{CommittedMap, MapId, MapSettings, Parent, Report};
 pub use state::{Entry, Proposal, Revision, State, Values};
-pub use store::read_backup;
+pub use store::{edit_backup, read_backup};
 pub use tick::{TICK, next_tick};

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::log::LogStore;
 pub(crate) use self::machine::{Record, StateMachine};
-use crate::State;
+use crate::{State, Values};
 
 /// The vote and the log.
 const LOG: &str = "log.json";
@@ -161,6 +161,21 @@ pub fn read_backup(path: &Path) -> io::Result<Option<State>> {
     let changed_ms = state.restored_ms.or(newest).unwrap_or_default();
     state.set_restored(state.scope(content.group.lineage), changed_ms);
     Ok(state.since_ms.is_some().then_some(state))
+}
+
+/// Changes the values in a copy of a member's `state.json`. A file that [`read_backup`] can't read is left as it is.
+///
+/// # Errors
+///
+/// If the file can't be written.
+pub fn edit_backup(folder: &Path, name: &str, edit: impl FnOnce(&mut Values)) -> io::Result<()> {
+    let Ok(Some(mut stored)) = read::<Record>(&folder.join(name)) else {
+        return Ok(());
+    };
+    let state = Arc::make_mut(&mut stored.content.state);
+    edit(&mut state.values);
+    let level = state.level();
+    replace(folder, name, &encode(stored.id, level, &stored.content)?)
 }
 
 fn encode(id: u64, level: FeatureLevel, content: &impl Serialize) -> io::Result<Vec<u8>> {

@@ -57,7 +57,6 @@ fn snapshot() -> Snapshot {
     };
     let started = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
     Snapshot {
-        restore: None,
         unconfirmed: None,
         usage: Vec::new(),
         queued_for_bridges: 0,

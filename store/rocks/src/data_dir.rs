@@ -30,7 +30,7 @@ pub const CLUSTER_STATE: &str = "cluster-state.json";
 const STORES: [&str; 3] = [STORE, "archives", "checkpoints"];
 
 /// Diagnostics, caches, files that are rewritten at startup, and `lost+found`.
-const LOCAL: [&str; 10] = [
+const LOCAL: [&str; 11] = [
     "alarms.json",
     "api.address",
     "api.key",
@@ -40,6 +40,7 @@ const LOCAL: [&str; 10] = [
     "log",
     "lost+found",
     "ocsp",
+    "protection.json",
     "traces",
 ];
 

@@ -17,7 +17,6 @@ use crate::AppendListener;
 use crate::pending_writes::PendingWrites;
 use crate::swap::TemporaryFolder;
 use crate::view::View;
-use crate::write_hook::WriteHook;
 use crate::{Group, ReadError};
 
 /// Database options that an operator can configure.
@@ -81,7 +80,6 @@ pub struct Database {
     /// `None` with a single writer, whose writes become visible atomically.
     pub(crate) pending_writes: Option<PendingWrites>,
     pub(crate) on_append: OnceLock<AppendListener>,
-    pub(crate) write_hook: WriteHook,
     pub(crate) is_volatile: bool,
     pub(crate) lock: Option<File>,
 }
@@ -116,7 +114,6 @@ impl Database {
             has_unsynced: AtomicBool::new(false),
             pending_writes: (options.writers.get() > 1).then(PendingWrites::default),
             on_append: OnceLock::new(),
-            write_hook: WriteHook::default(),
             is_volatile: false,
             lock,
         }

@@ -65,9 +65,7 @@ pub enum ImportError {
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The store has been imported, but not all other state.
-    #[error(
-        "sessions and messages are imported, but not all other state; repeat the import with `--replace`"
-    )]
+    #[error("sessions and messages are restored, but not all other state; repeat the restore")]
     State(#[source] io::Error),
     /// A topic of the archive has a retained message already.
     #[error("topic {topic:?} already has a retained message")]
@@ -118,6 +116,9 @@ pub struct Imported {
     pub streams_left_out: u64,
 }
 
+/// Tells whether an item of an archive is restored. A session's other records must not be taken without its first.
+pub type Select<'s> = dyn FnMut(&Item<'_>) -> bool + 's;
+
 /// The result of [`inspect`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inspection {
@@ -142,13 +143,14 @@ pub fn import(
     archive: &mut dyn Read,
     existing: Existing,
 ) -> Result<Imported, ImportError> {
-    import_all(folder, None, options, archive, existing).map(|(imported, _)| imported)
+    let done = import_all(folder, None, options, archive, existing, &mut |_| true);
+    done.map(|(imported, _)| imported)
 }
 
 /// Like [`import`] into the store of `data_dir`, and then restores the archive's other state there. KV tables are
 /// merged by key. `existing` also decides conflicts with existing files, and `entries` those with the keys of KV tables.
-/// The files `withheld` are returned instead of written. An archive of another data directory makes this one an
-/// [unconfirmed copy](crate::is_unconfirmed).
+/// The files `withheld` are returned instead of written, and the items that `select` refuses are skipped. An archive of
+/// another data directory makes this one an [unconfirmed copy](crate::is_unconfirmed).
 ///
 /// # Errors
 ///
@@ -160,6 +162,7 @@ pub fn restore(
     existing: Existing,
     entries: Existing,
     withheld: &[&str],
+    select: &mut Select<'_>,
 ) -> Result<(Imported, RestoredState), ImportError> {
     import_all(
         &data_dir.join(STORE),
@@ -167,6 +170,7 @@ pub fn restore(
         options,
         archive,
         existing,
+        select,
     )
 }
 
@@ -176,6 +180,7 @@ fn import_all(
     options: Options,
     archive: &mut dyn Read,
     existing: Existing,
+    select: &mut Select<'_>,
 ) -> Result<(Imported, RestoredState), ImportError> {
     // Validate the header first, so that invalid input leaves no files behind.
     let (mut archive, header) = Archive::open(archive)?;
@@ -192,7 +197,7 @@ fn import_all(
     }
     let mut staging = Staging::new(staged.clone());
     let source = (&mut archive, header, &mut staging);
-    let made = fill(folder, work.clone(), options, source, existing).and_then(|imported| {
+    let made = fill(folder, work.clone(), options, source, existing, select).and_then(|imported| {
         // Only an empty store keeps the archive's numbers, and it takes the archive's seed with them.
         let has_archive_seed = imported.added == 0 || is_imported(&records);
         let marked = if has_archive_seed {
@@ -236,7 +241,8 @@ pub fn verify(archive: &mut dyn Read) -> Result<(), ImportError> {
     archive.finish()
 }
 
-/// Reads `file` from a [verified](verify) archive, and finds out whether the archive is of `data_dir`. Changes nothing.
+/// Reads `file` from a [verified](verify) archive, and finds out whether the archive is of `data_dir`. `visit` gets the
+/// attachments and the records of the sessions. Changes nothing.
 ///
 /// # Errors
 ///
@@ -245,20 +251,28 @@ pub fn inspect(
     data_dir: &Path,
     archive: &mut dyn Read,
     file: &str,
+    visit: &mut dyn FnMut(&Item<'_>),
 ) -> Result<Inspection, ImportError> {
     let (mut archive, _) = Archive::open(archive)?;
     let mut contents: [Option<Vec<u8>>; 2] = [None, None];
     loop {
-        match archive.frame()? {
+        let item = archive.frame()?;
+        match item {
             Item::Attachment(Attachment::File { path, chunk }) => {
                 if let Some(index) = [file, SECRET].iter().position(|it| *it == path) {
                     let content = contents[index].get_or_insert_default();
                     content.extend_from_slice(chunk);
                 }
             }
-            Item::Attachment(Attachment::Entry { .. }) | Item::Record { .. } => {}
-            Item::End => break,
+            Item::Attachment(Attachment::Entry { .. })
+            | Item::Record {
+                family: Family::Sessions,
+                ..
+            } => {}
+            // The attachments and the sessions come first.
+            Item::End | Item::Record { .. } => break,
         }
+        visit(&item);
     }
     let [file, secret] = contents;
     let is_foreign = is_foreign(data_dir, secret.as_deref());
@@ -277,6 +291,7 @@ fn fill(
     options: Options,
     (archive, header, staging): (&mut Archive<'_>, Header, &mut Staging),
     existing: Existing,
+    select: &mut Select<'_>,
 ) -> Result<Imported, ImportError> {
     let opened = Database::open_records(folder, work, options, header.seed, None)?;
     let (database, opened) = opened;
@@ -286,8 +301,9 @@ fn fill(
     let unpacking = |error| ImportError::File { verb, error };
     loop {
         match archive.frame()? {
-            Item::Attachment(attachment) => staging.add(attachment).map_err(unpacking)?,
             Item::End => break,
+            item if !select(&item) => {}
+            Item::Attachment(attachment) => staging.add(attachment).map_err(unpacking)?,
             Item::Record {
                 family,
                 key,

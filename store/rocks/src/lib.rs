@@ -56,7 +56,6 @@ mod sweeps;
 mod view;
 mod volatile;
 mod wal;
-mod write_hook;
 mod writer;
 mod writer_pool;
 mod yielding_read;
@@ -72,8 +71,8 @@ pub use database::{Database, Options};
 pub use disk::{Disk, DiskError, WriteSync};
 pub(crate) use group::Group;
 pub use import::{
-    Existing, ImportError, Imported, Inspection, import, inspect, restore, take_import_discards,
-    verify,
+    Existing, ImportError, Imported, Inspection, Select, import, inspect, restore,
+    take_import_discards, verify,
 };
 pub use import_source::ImportSource;
 pub use kv_table::{Entry, KvTable, KvTableError};
@@ -88,4 +87,3 @@ pub use stats::Stats;
 pub use store::{Settings, Store};
 pub use view::ReadError;
 pub use wal::LogDamage;
-pub use write_hook::WriteCallback;

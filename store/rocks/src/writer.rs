@@ -258,7 +258,6 @@ impl<D: Disk> Writer<D> {
             for shard in 0..self.committer.shards.len() {
                 match self.committer.shards[shard].take() {
                     Some(Dequeued::Batch(batch)) => {
-                        self.database.write_hook.before(&batch.operations);
                         collected.batches += 1;
                         collected.operations += batch.operations.len();
                         collected.is_urgent |= batch.urgent;

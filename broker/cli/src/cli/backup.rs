@@ -1,8 +1,9 @@
-//! The grammar of `skein data backup`.
+//! The grammar of `skein data backup`, and of a restore.
 
 use std::path::PathBuf;
 
-use clap::Subcommand;
+use broker_control::{RestoreReason, RestoreRequest};
+use clap::{Args, Subcommand, ValueEnum};
 
 use crate::BrokerArguments;
 
@@ -29,31 +30,15 @@ pub enum BackupCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
-    /// Restore an archive at the broker's next start; it replaces sessions, retained messages and settings of the same name,
-    /// and keeps access control
+    /// Show what an archive would return. With `--reason`, the broker restarts and restores it
     Restore {
         /// Name of the archive
-        #[arg(required_unless_present = "cancel")]
-        name: Option<String>,
-        /// Cancel a scheduled restore
-        #[arg(long, conflicts_with = "name")]
-        cancel: bool,
-        /// Replace the run-time settings with those of the archive instead of merging them. Newer ones are removed, and with an
-        /// action its unsent buffer
-        #[arg(long, conflicts_with = "cancel")]
-        replace: bool,
-        /// Also restore API keys, dashboard users, MQTT users, ACL rules, bans and access settings, so that deleted accounts and old
-        /// passwords work again
-        #[arg(long, conflicts_with = "cancel")]
-        include_access: bool,
-        /// Confirm a restore that ends authentication or the ACL
-        #[arg(long, conflicts_with = "cancel")]
-        yes: bool,
-        /// Only list what the restore would keep and replace
-        #[arg(long, conflicts_with = "cancel")]
-        dry_run: bool,
-        /// Restore even over data that the broker acknowledges from now on. Otherwise such data puts the restore on hold
-        #[arg(long, conflicts_with = "cancel")]
+        name: String,
+        /// What is restored.
+        #[command(flatten)]
+        restore: RestoreArguments,
+        /// Restore without `--reason`
+        #[arg(long, hide = true)]
         discard_newer: bool,
         /// The target broker.
         #[command(flatten)]
@@ -70,4 +55,49 @@ pub enum BackupCommand {
         #[command(flatten)]
         broker: BrokerArguments,
     },
+}
+
+/// The decision to restore an archive.
+#[derive(Args, Clone, Copy, Debug)]
+pub struct RestoreArguments {
+    /// What has happened; required to restore over existing data
+    #[arg(long)]
+    pub reason: Option<Reason>,
+    /// Also return API keys, dashboard users, MQTT users, ACL rules, bans, tenants, listeners and the other access settings to the
+    /// state of the archive, so that deleted accounts and old passwords work again
+    #[arg(long)]
+    pub include_access: bool,
+    /// Only show what would return
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Confirm a restore that ends authentication, an ACL source, isolation or TLS
+    #[arg(long)]
+    pub yes: bool,
+}
+
+/// What has happened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Reason {
+    /// Something was deleted or changed. Access control stays as it is
+    Mistake,
+    /// This broker has lost its data. Everything returns
+    LostDisk,
+    /// A backup is tested. Everything returns, in a copy that connects to no outside system
+    Drill,
+    /// This standby takes over. It is such a copy until `skein data confirm`
+    LostSite,
+}
+
+impl RestoreArguments {
+    pub(crate) fn request(self) -> RestoreRequest {
+        RestoreRequest {
+            reason: self.reason.map(|reason| match reason {
+                Reason::Mistake => RestoreReason::Mistake,
+                Reason::LostDisk => RestoreReason::LostDisk,
+                Reason::Drill => RestoreReason::Drill,
+                Reason::LostSite => RestoreReason::LostSite,
+            }),
+            include_access: self.include_access,
+        }
+    }
 }

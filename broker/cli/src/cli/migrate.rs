@@ -31,7 +31,6 @@ pub struct MigrateArguments {
 
 /// What is imported, and where to.
 #[derive(Args, Clone, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub struct ImportArguments {
     /// The broker's `node.data_dir`, or a checkpoint
     #[arg(long, value_name = "FOLDER", required_unless_present = "url")]
@@ -40,26 +39,14 @@ pub struct ImportArguments {
     #[arg(long, value_name = "FILE")]
     pub from: PathBuf,
     /// With `--from emqx-api`: the address of EMQX's dashboard, with `http://` or `https://`
-    #[arg(conflicts_with = "replace")]
+    #[arg(conflicts_with_all = ["reason", "include_access", "dry_run", "yes", "confirm"])]
     pub url: Option<String>,
-    /// Replace sessions, retained messages, run-time settings and files with those of the archive, but keep access control.
-    /// Without this, a session or retained message that exists is an error, and the others are kept
-    #[arg(long)]
-    pub replace: bool,
-    /// Also replace API keys, dashboard users, MQTT users, ACL rules, bans and access settings, so that deleted accounts and old
-    /// passwords work again
-    #[arg(long, requires = "replace")]
-    pub include_access: bool,
-    /// Confirm an import that ends authentication or the ACL
-    #[arg(long, conflicts_with = "url")]
-    pub yes: bool,
-    /// This copy replaces the original broker. Without this, it connects to no outside system and does not join the original's
-    /// cluster until `skein data confirm`
-    #[arg(long, conflicts_with = "url")]
+    /// What is restored of an archive.
+    #[command(flatten)]
+    pub restore: super::RestoreArguments,
+    /// The same as `--reason lost-disk`
+    #[arg(long, hide = true, conflicts_with = "reason")]
     pub confirm: bool,
-    /// Only list what the import would keep, replace and connect to
-    #[arg(long, conflicts_with = "url")]
-    pub dry_run: bool,
     /// File with an API key of EMQX, `key:secret`; without one, the URL must have `key:secret@` before the host
     #[arg(long, value_name = "FILE", requires = "url")]
     pub emqx_key: Option<PathBuf>,

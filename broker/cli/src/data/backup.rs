@@ -5,6 +5,7 @@ use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
+use super::NO_REASON;
 use crate::broker::{Broker, CliError, Query, encoded, report};
 use crate::private::new_file;
 use crate::{BackupCommand, BrokerArguments};
@@ -32,10 +33,6 @@ pub(super) fn backup(
             for row in found["data"].as_array().into_iter().flatten() {
                 show(row, broker.json, out)?;
             }
-            let restore = found["pending_restore"]["message"].as_str();
-            if let Some(restore) = restore.filter(|_| !broker.json) {
-                writeln!(out, "\n{restore}")?;
-            }
             Ok(())
         }
         BackupCommand::Make { broker } => {
@@ -45,24 +42,22 @@ pub(super) fn backup(
         }
         BackupCommand::Restore {
             name,
-            broker,
-            replace,
-            include_access,
-            yes,
-            dry_run,
+            restore,
             discard_newer,
-            ..
+            broker,
         } => {
-            let (json, broker) = (broker.json, find(broker)?.confirmed(*yes));
-            let Some(name) = name else {
-                return broker.request("DELETE", IMPORT, "").map(drop);
-            };
-            let chosen = json!({
-                "filename": name, "replace": replace, "discard_newer": discard_newer,
-                "include_access": include_access, "dry_run": dry_run,
-            });
+            let is_undecided = restore.reason.is_none() && !discard_newer && !restore.dry_run;
+            let mut chosen = json!(restore.request());
+            chosen["filename"] = json!(name);
+            chosen["discard_newer"] = json!(discard_newer);
+            chosen["dry_run"] = json!(restore.dry_run || is_undecided);
+            let (json, broker) = (broker.json, find(broker)?.confirmed(restore.yes));
             let response = broker.request("POST", IMPORT, &chosen.to_string())?;
-            Ok(report(&response, json, out)?)
+            report(&response, json, out)?;
+            if is_undecided {
+                return Err(CliError::Refused(NO_REASON.to_owned()));
+            }
+            Ok(())
         }
         BackupCommand::Save { name, to, broker } => {
             let path = format!("{FILES}/{}", encoded(name));

@@ -1,30 +1,22 @@
 //! `skein data import --data-dir FOLDER --from FILE`.
 
-use std::fs::{self, File};
-use std::io::{self, BufReader, Seek as _, Write};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufReader, Write};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
-use broker_config::{
-    CHANGES_FILE, Changes, FileSnapshot, PresentSettings, RestoreMode, RestorePlan, access_files,
-};
+use broker_config::FileSnapshot;
+use broker_control::{RestorePreview, RestoreReason, RestoreTarget, Restored, UNCONFIRMED};
 use serde_json::{Value, json};
 use store_archive::FAMILIES;
 use store_model::Family;
-use store_rocks::{
-    Existing, Imported, Options, RestoredState, import, inspect, is_unconfirmed, restore,
-    set_unconfirmed, verify,
-};
 
-use super::{CliError, records_json, write_records};
+use super::{CliError, NO_REASON, records_json, write_records};
 use crate::broker::default_config;
 use crate::private::new_file;
 use crate::{DataFolder, ImportArguments, Outcome};
 
-/// What the operator must know about an unconfirmed copy.
-const UNCONFIRMED: &str = "This is an unconfirmed copy: it connects to no outside system, and does not join the original's cluster.\n\
-    If it replaces the original, start it and run `skein data confirm`.";
-
-/// Imports the archive and prints a summary.
+/// Shows what the archive returns, and restores it.
 pub(super) fn data_import(
     folder: &DataFolder,
     arguments: &ImportArguments,
@@ -32,193 +24,99 @@ pub(super) fn data_import(
     out: &mut dyn Write,
 ) -> Result<Outcome, CliError> {
     crate::emqx::refuse_archive(&arguments.from)?;
-    let mut archive = open_verified(&arguments.from)?;
-    let data_dir = folder.data_dir.as_path();
-    let (mut done, present) = (None, settings(data_dir));
-    let environment: Vec<_> = environment.into_iter().collect();
-    let (file, mode) = (
-        config_file(arguments, &environment),
-        mode(arguments, data_dir),
-    );
-    let (file, present) = (file.as_ref(), present.as_ref());
-    let plan_for = |archived: Option<&Changes>| {
-        let archived = archived.cloned().unwrap_or_default();
-        RestorePlan::new(file, present, &archived, mode, environment.clone())
+    let Some(data_dir) = folder.root() else {
+        let why =
+            "`--data-dir` is a copy of the store alone; move it to `store` in a new directory";
+        return Err(CliError::Refused(why.to_owned()));
     };
-    let (plan, is_copy) = if arguments.dry_run {
-        let found = inspect(data_dir, &mut archive, CHANGES_FILE);
-        let found = found.map_err(|error| CliError::with_sources(&error))?;
-        let is_copy = !arguments.confirm && (found.is_foreign || is_unconfirmed(data_dir));
-        (
-            plan_for(found.file.and_then(Changes::parse).as_ref()),
-            is_copy,
-        )
-    } else {
-        check_confirmed(arguments, data_dir, &mut archive, plan_for)?;
-        let kept = kept_files(arguments, data_dir, file, present, &environment);
-        let (imported, state) = run(folder, arguments, &mut archive, &kept)?;
-        let withheld = state.withheld.get(CHANGES_FILE);
-        // Without present settings, the import has written those of the archive.
-        let archived =
-            present.map_or_else(|| settings(data_dir), |_| withheld.and_then(Changes::parse));
-        let plan = plan_for(archived.as_ref());
-        let failed = |error: io::Error| CliError::file("write to", data_dir, &error);
-        if present.is_some_and(|it| *it != plan.changes) {
-            write_settings(data_dir, &plan.changes).map_err(failed)?;
-        }
-        if arguments.confirm {
-            set_unconfirmed(data_dir, false).map_err(failed)?;
-        }
-        done = Some((imported, state));
-        (plan, is_unconfirmed(data_dir))
-    };
-    if folder.json {
-        let summary = json_report(done.as_ref(), &plan, present, is_copy);
-        writeln!(out, "{summary:#}")?;
-        return Ok(Outcome::Done);
+    let archive = open(&arguments.from, data_dir)?;
+    let target = target(arguments, data_dir, environment.into_iter().collect())?;
+    let mut request = arguments.restore.request();
+    if arguments.confirm {
+        request.reason = Some(RestoreReason::LostDisk);
     }
-    match &done {
-        Some((imported, state)) => write_summary(&folder.store(), imported, state, out)?,
-        None => writeln!(out, "dry run: nothing is imported")?,
+    let preview = target.preview(&archive, request);
+    let preview = preview.map_err(|error| CliError::with_sources(&error))?;
+    if !folder.json {
+        write!(out, "{preview}")?;
     }
-    writeln!(out, "{plan}")?;
-    if is_copy {
-        writeln!(out, "{UNCONFIRMED}")?;
+    let mut restored = None;
+    if !arguments.restore.dry_run {
+        if request.reason.is_none() && !preview.is_empty {
+            return Err(CliError::Refused(NO_REASON.to_owned()));
+        }
+        if !arguments.restore.yes && !preview.settings.ended.is_empty() {
+            return Err(CliError::Refused(format!(
+                "{UNCONFIRMED}{}\nto confirm, add `--yes` to the command",
+                preview.settings.ended.join("; ")
+            )));
+        }
+        let done = target.restore(&archive, &preview);
+        restored = Some(done.map_err(|error| CliError::with_sources(&error))?);
+    }
+    match &restored {
+        _ if folder.json => writeln!(out, "{:#}", json_report(&preview, restored.as_ref()))?,
+        Some(restored) => write_summary(&folder.store(), restored, out)?,
+        None => writeln!(out, "dry run: nothing is restored")?,
     }
     Ok(Outcome::Done)
 }
 
-/// Refuses an import that ends access control, unless it is confirmed.
-fn check_confirmed(
+fn target(
     arguments: &ImportArguments,
     data_dir: &Path,
-    archive: &mut BufReader<File>,
-    plan_for: impl Fn(Option<&Changes>) -> RestorePlan,
-) -> Result<(), CliError> {
-    if arguments.yes || !arguments.include_access {
-        return Ok(());
-    }
-    let ended = if arguments.from.is_file() {
-        let found = inspect(data_dir, &mut *archive, CHANGES_FILE);
-        let found = found.map_err(|error| CliError::with_sources(&error))?;
-        let rewound = archive.rewind();
-        rewound.map_err(|error| CliError::file("read", &arguments.from, &error))?;
-        plan_for(found.file.and_then(Changes::parse).as_ref()).ended
-    } else {
-        vec!["authentication or the ACL may end, because a pipe can't be checked first".to_owned()]
+    environment: Vec<(String, String)>,
+) -> Result<RestoreTarget, CliError> {
+    let read = |file| FileSnapshot::of(Some(file), environment.clone());
+    let file = match arguments.broker.api.config.as_deref() {
+        Some(file) => Some(read(file).map_err(|error| CliError::Failed(error.to_string()))?),
+        // The installed file may be another broker's, or unreadable for this user.
+        None => default_config().and_then(|file| read(file).ok()),
     };
-    if ended.is_empty() {
-        return Ok(());
-    }
-    Err(CliError::Refused(format!(
-        "nothing is changed without confirmation: {}\nto confirm, add `--yes` to the command",
-        ended.join("; ")
-    )))
-}
-
-fn json_report(
-    done: Option<&(Imported, RestoredState)>,
-    plan: &RestorePlan,
-    present: Option<&Changes>,
-    is_copy: bool,
-) -> Value {
-    let mut summary = done.map_or_else(|| json!({}), |it| summary(&it.0, &it.1));
-    summary["settings_restored"] = json!(plan.restored);
-    summary["settings_removed"] = json!(plan.removed);
-    summary["settings_kept"] = json!(plan.kept);
-    let replaced = present.map(|it| it.keys_not_in(&plan.changes));
-    summary["settings_replaced"] = json!(replaced.unwrap_or_default());
-    summary["outside_systems"] = json!(plan.outside);
-    summary["unconfirmed_copy"] = json!(is_copy);
-    summary["warnings"] = json!(plan.ended);
-    summary
-}
-
-/// The files that the import must not overwrite: the run-time settings, which are merged, and those of access control.
-fn kept_files(
-    arguments: &ImportArguments,
-    data_dir: &Path,
-    file: Option<&FileSnapshot>,
-    present: Option<&Changes>,
-    environment: &[(String, String)],
-) -> Vec<String> {
-    let mut kept: Vec<String> = present.iter().map(|_| CHANGES_FILE.to_owned()).collect();
-    if arguments.replace && !arguments.include_access {
-        let present = present.cloned().unwrap_or_default();
-        kept.extend(access_files(
-            data_dir,
-            file,
-            &present,
-            environment.iter().cloned(),
-        ));
-    }
-    kept
-}
-
-/// Imports all but the `kept` files.
-fn run(
-    folder: &DataFolder,
-    arguments: &ImportArguments,
-    archive: &mut BufReader<File>,
-    kept: &[String],
-) -> Result<(Imported, RestoredState), CliError> {
-    let [existing, entries] = [arguments.replace, arguments.include_access].map(|replaces| {
-        if replaces {
-            Existing::Replace
-        } else {
-            Existing::Keep
-        }
-    });
-    let withheld: Vec<&str> = kept.iter().map(String::as_str).collect();
-    let options = Options::default();
-    let imported = match folder.root() {
-        Some(data_dir) => restore(data_dir, options, archive, existing, entries, &withheld),
-        None => import(&folder.store(), options, archive, existing)
-            .map(|it| (it, RestoredState::default())),
-    };
-    imported.map_err(|error| CliError::with_sources(&error))
-}
-
-fn config_file(
-    arguments: &ImportArguments,
-    environment: &[(String, String)],
-) -> Option<FileSnapshot> {
-    let given = arguments.broker.api.config.as_deref();
-    let file = given.or_else(default_config)?;
-    FileSnapshot::of(Some(file), environment.to_vec()).ok()
-}
-
-fn mode(arguments: &ImportArguments, data_dir: &Path) -> RestoreMode {
-    RestoreMode {
-        present: if arguments.replace {
-            PresentSettings::Replace
-        } else {
-            PresentSettings::Keep
-        },
-        include_access: arguments.include_access,
+    Ok(RestoreTarget {
+        data_dir: data_dir.to_owned(),
+        file,
+        environment,
         is_member: data_dir.join("consensus").exists(),
-    }
-}
-
-fn summary(imported: &Imported, state: &RestoredState) -> Value {
-    json!({
-        "records": records_json(|family| imported.records[usize::from(family.tag())]),
-        "messages_discarded": imported.discarded,
-        "replaced": imported.replaced,
-        "receipts_left_out": imported.receipts_left_out,
-        "streams_left_out": imported.streams_left_out,
-        "numbers_raised_by": imported.added,
-        "restored": state.restored,
-        "kept": state.kept,
+        // This shell may lack the broker's secrets and working directory.
+        check: Box::new(|_| Ok(())),
     })
 }
 
-fn write_summary(
-    store: &Path,
-    imported: &Imported,
-    state: &RestoredState,
-    out: &mut dyn Write,
-) -> io::Result<()> {
+fn json_report(preview: &RestorePreview, restored: Option<&Restored>) -> Value {
+    let plan = &preview.settings;
+    let mut report = json!({
+        "settings_restored": plan.restored,
+        "settings_removed": plan.removed,
+        "settings_kept": plan.kept,
+        "settings_still_deleted": plan.still_deleted,
+        "settings_left_out": plan.left_out,
+        "settings_error": preview.settings_error,
+        "users": preview.users,
+        "acl_rules": preview.acl_rules,
+        "bans": preview.bans,
+        "tenants_changed": preview.tenants_changed,
+        "sessions_left_out": preview.sessions_left_out,
+        "warnings": plan.ended,
+        "outside_systems": plan.outside,
+        "unconfirmed_copy": preview.is_copy,
+    });
+    if let Some(restored) = restored {
+        let imported = &restored.imported;
+        report["records"] = records_json(|family| imported.records[usize::from(family.tag())]);
+        report["messages_discarded"] = json!(imported.discarded);
+        report["replaced"] = json!(imported.replaced);
+        report["receipts_left_out"] = json!(imported.receipts_left_out);
+        report["streams_left_out"] = json!(imported.streams_left_out);
+        report["numbers_raised_by"] = json!(imported.added);
+        report["restored"] = json!(restored.state.restored);
+        report["settings_replaced"] = json!(restored.former.keys_not_in(&plan.changes));
+    }
+    report
+}
+
+fn write_summary(store: &Path, restored: &Restored, out: &mut dyn Write) -> io::Result<()> {
+    let (imported, state) = (&restored.imported, &restored.state);
     let records = |family: Family| imported.records[usize::from(family.tag())];
     write_records(records, FAMILIES, out)?;
     if imported.discarded > 0 {
@@ -230,9 +128,6 @@ fn write_summary(
     }
     if !state.restored.is_empty() {
         writeln!(out, "restored: {}", state.restored.join(", "))?;
-    }
-    if !state.kept.is_empty() {
-        writeln!(out, "kept, without --replace: {}", state.kept.join(", "))?;
     }
     if imported.streams_left_out > 0 {
         let count = imported.streams_left_out;
@@ -250,32 +145,20 @@ fn write_summary(
     )
 }
 
-/// The run-time settings of a data directory, unless they are missing or damaged.
-fn settings(data_dir: &Path) -> Option<Changes> {
-    Changes::read(data_dir).ok()?
-}
-
-fn write_settings(data_dir: &Path, changes: &Changes) -> io::Result<()> {
-    let path = data_dir.join(CHANGES_FILE);
-    let new = path.with_extension("new");
-    // Only an interrupted run leaves one.
-    _ = fs::remove_file(&new);
-    let mut file = new_file(&new)?;
-    file.write_all(changes.to_string().as_bytes())?;
-    file.sync_all()?;
-    fs::rename(new, path)?;
-    File::open(data_dir)?.sync_all()
-}
-
-/// Opens the archive, and verifies it unless it is a pipe, which can be read only once.
-fn open_verified(from: &Path) -> Result<BufReader<File>, CliError> {
+/// Opens the archive. A pipe can be read only once, so it is copied to an unnamed file in the data directory.
+fn open(from: &Path, data_dir: &Path) -> Result<File, CliError> {
     let file = File::open(from).map_err(|error| CliError::file("open", from, &error))?;
-    let mut archive = BufReader::with_capacity(1 << 20, file);
     if from.is_file() {
-        verify(&mut archive).map_err(|error| CliError::with_sources(&error))?;
-        archive
-            .rewind()
-            .map_err(|error| CliError::file("read", from, &error))?;
+        return Ok(file);
     }
-    Ok(archive)
+    let path = data_dir.join(".archive");
+    let copy = || {
+        let mut private = DirBuilder::new();
+        private.recursive(true).mode(0o700).create(data_dir)?;
+        let (mut written, copy) = (new_file(&path)?, File::open(&path));
+        fs::remove_file(&path)?;
+        io::copy(&mut BufReader::new(file), &mut written)?;
+        copy
+    };
+    copy().map_err(|error| CliError::file("copy", from, &error))
 }

@@ -4,18 +4,22 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, TryLockError};
+use std::sync::{Mutex, OnceLock, TryLockError};
 use std::time::UNIX_EPOCH;
 
-use broker_config::{CHANGES_FILE, RestorePlan};
 use shard_runtime::error_chain;
 use store_model::UnixMillis;
-use store_rocks::{Database, Existing, ImportError, Inspection, OpenError, Options};
-use tracing::{error, info};
+use store_rocks::{Database, Options};
+use tracing::error;
 
 use super::checkpoints::{NAME_BYTES_MAX, is_valid_name, remove, sync};
-use super::confirmation::CopyConfirmation;
-use super::schedule::{PendingRestore, RestoreSchedule, SCHEDULED, SCHEDULED_REPLACE};
+use super::confirmation::Confirmation;
+use super::preview::{RestorePreview, RestoreRequest};
+use super::restore::{RestoreError, RestoreTarget};
+use super::schedule::schedule;
+use super::selection::Tables;
+use crate::access::DynamicAccess;
+use crate::sync::locked;
 
 /// Maximum number of archives. Full: new ones are refused until one is deleted.
 pub(crate) const ARCHIVES_MAX: usize = 10;
@@ -29,13 +33,12 @@ const UNFINISHED: &str = ".unfinished";
 /// The history of a node's own run-time settings, in the data folder.
 pub(crate) const HISTORY_FILE: &str = "config-history.json";
 
-/// The file in the data directory that identifies the sessions of MQTT sources. A restore keeps it, or the archive of
-/// another site would make two brokers share them.
+/// The file in the data directory that identifies the sessions of MQTT sources. The restore after a mistake keeps it, or
+/// the archive of another site would make two brokers share them.
 pub const INSTALLATION_FILE: &str = "installation.json";
 
-/// Plans a restore with the archive's `changes.json`, if it has one. The error says why the settings can't be restored.
-pub type RestorePlanner =
-    Box<dyn Fn(Option<&[u8]>, &PendingRestore) -> Result<RestorePlan, String> + Send + Sync>;
+/// Describes the running broker as the target of a restore. The error says why its configuration can't be read.
+pub type RestorePlanner = Box<dyn Fn() -> Result<RestoreTarget, String> + Send + Sync>;
 
 /// The metadata of an archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,6 +80,9 @@ pub enum ArchiveError {
     /// The broker has no store or no data directory.
     #[error("this broker has no store")]
     NoStore,
+    /// The restore would not do what the operator wants.
+    #[error("{0}")]
+    Refused(String),
 }
 
 /// The directory of archives. API callers choose only a file name, never a path.
@@ -85,9 +91,10 @@ pub(crate) struct Archives {
     data_dir: Option<PathBuf>,
     /// Held while an archive is created.
     create_lock: Mutex<()>,
-    pub(crate) schedule: Arc<RestoreSchedule>,
+    /// Held while a restore is scheduled.
+    schedule_lock: Mutex<()>,
     pub(crate) planner: OnceLock<RestorePlanner>,
-    pub(crate) confirmation: CopyConfirmation,
+    pub(crate) confirmation: Confirmation,
 }
 
 /// A writer that fails once a byte limit would be exceeded.
@@ -126,9 +133,9 @@ impl Archives {
         Self {
             data_dir: data_dir.map(Path::to_owned),
             create_lock: Mutex::new(()),
-            schedule: Arc::new(data_dir.map_or_default(RestoreSchedule::open)),
+            schedule_lock: Mutex::new(()),
             planner: OnceLock::new(),
-            confirmation: CopyConfirmation::default(),
+            confirmation: Confirmation::default(),
         }
     }
 
@@ -261,35 +268,34 @@ impl Archives {
         fs::remove_file(self.path(name)?).map_err(|error| failed(&error))
     }
 
-    /// Verifies an archive, and reads its run-time settings.
-    pub(crate) fn inspect(&self, name: &str) -> Result<Inspection, ArchiveError> {
-        let path = self.path(name)?;
-        if let Some(link) = self.schedule.link_to(name)
-            && !path.exists()
-        {
-            fs::hard_link(link, &path).map_err(|error| failed(&error))?;
-        }
-        let file = File::open(&path).map_err(|error| failed(&error))?;
-        let mut archive = BufReader::with_capacity(1 << 20, file);
-        let damaged = |error: ImportError| ArchiveError::Damaged(error_chain(&error));
-        store_rocks::verify(&mut archive).map_err(damaged)?;
-        archive.rewind().map_err(|error| failed(&error))?;
-        store_rocks::inspect(self.data_dir()?, &mut archive, CHANGES_FILE).map_err(damaged)
+    /// Verifies an archive, and finds out what its restore would do to the running broker with the database `dynamic`.
+    pub(crate) fn preview(
+        &self,
+        name: &str,
+        request: RestoreRequest,
+        dynamic: &DynamicAccess,
+    ) -> Result<RestorePreview, ArchiveError> {
+        let archive = File::open(self.path(name)?).map_err(|error| failed(&error))?;
+        let planner = self.planner.get().ok_or(ArchiveError::NoStore)?;
+        let target = planner().map_err(ArchiveError::Refused)?;
+        let maps = dynamic.maps().map_err(|error| failed(&error))?;
+        let tables = Tables([0, 1, 2, 3].map(|kind| maps.get(kind).map(|it| it.table())));
+        let preview = target.preview_with(&archive, request, &tables);
+        preview.map_err(|error| match error {
+            RestoreError::Import(_) => ArchiveError::Damaged(error_chain(&error)),
+            RestoreError::Io(_) => ArchiveError::Failed(error.to_string()),
+            RestoreError::Refused(_) => ArchiveError::Refused(error.to_string()),
+        })
     }
 
-    /// Schedules the restore of an [inspected](Self::inspect) archive for the next start. A hard link keeps it even if it is
-    /// deleted before then.
-    pub(crate) fn schedule_restore(&self, restore: PendingRestore) -> Result<(), ArchiveError> {
-        let path = self.path(&restore.filename)?;
-        self.schedule
-            .set(&path, restore)
-            .map_err(|error| failed(&error))
-    }
-
-    /// Cancels the scheduled restore, and returns whether there was one.
-    pub(crate) fn cancel_restore(&self) -> Result<bool, ArchiveError> {
-        self.data_dir()?;
-        self.schedule.cancel().map_err(|error| failed(&error))
+    /// Schedules the restore of a [previewed](Self::preview) archive for the next start.
+    pub(crate) fn schedule_restore(
+        &self,
+        name: &str,
+        request: RestoreRequest,
+    ) -> Result<(), ArchiveError> {
+        let _guard = locked(&self.schedule_lock);
+        schedule(self.data_dir()?, &self.path(name)?, request).map_err(|error| failed(&error))
     }
 }
 
@@ -334,85 +340,6 @@ fn archive(path: &Path) -> io::Result<Archive> {
     })
 }
 
-/// Restores the scheduled archive, if any, atomically and once. Returns whether files in `data_dir` may have changed.
-///
-/// Call this before the store is opened; it can be slow. If the broker has run-time settings, `merge` gets the content
-/// of the archive's `changes.json`, if there is one. The `access_files` stay, unless the restore includes access control.
-#[must_use]
-pub fn restore_scheduled_archive(
-    data_dir: &Path,
-    access_files: impl FnOnce() -> Vec<String>,
-    merge: impl FnOnce(Option<&[u8]>, &PendingRestore) -> io::Result<()>,
-) -> bool {
-    let mut links = [SCHEDULED_REPLACE, SCHEDULED].into_iter();
-    let Some(link) = links.find(|link| data_dir.join(link).exists()) else {
-        return false;
-    };
-    let (path, restore) = (data_dir.join(link), PendingRestore::read(data_dir, link));
-    let file = match File::open(&path) {
-        Ok(file) => file,
-        Err(error) => {
-            error!(code = "archive_unreadable", %error, "Could not open the archive that is scheduled for restore");
-            return false;
-        }
-    };
-    info!(code = "archive_begun", "Restoring an archive");
-    let mut archive = BufReader::with_capacity(1 << 20, file);
-    let (entries, kept) = if restore.include_access {
-        (Existing::Replace, Vec::new())
-    } else {
-        (Existing::Keep, access_files())
-    };
-    let mut withheld: Vec<&str> = kept.iter().map(String::as_str).collect();
-    withheld.extend(Some(INSTALLATION_FILE).filter(|it| data_dir.join(it).exists()));
-    let has_settings = data_dir.join(CHANGES_FILE).exists();
-    if has_settings {
-        withheld.extend([CHANGES_FILE, HISTORY_FILE]);
-    }
-    let (options, existing, withheld) = (Options::default(), Existing::Replace, &withheld[..]);
-    let restored = store_rocks::verify(&mut archive).and_then(|()| {
-        let verb = "read the archive";
-        archive
-            .rewind()
-            .map_err(|error| ImportError::File { verb, error })?;
-        store_rocks::restore(data_dir, options, &mut archive, existing, entries, withheld)
-    });
-    let restored = restored.and_then(|(imported, state)| {
-        if has_settings {
-            let settings = state.withheld.get(CHANGES_FILE).map(Vec::as_slice);
-            merge(settings, &restore).map_err(ImportError::State)?;
-        }
-        Ok((imported, state))
-    });
-    match restored {
-        Ok((imported, state)) => {
-            let (records, replaced) = (imported.records.iter().sum::<u64>(), imported.replaced);
-            info!(
-                code = "archive_read",
-                records, replaced, state = ?state.restored, "Archive restored"
-            );
-        }
-        // Another process has the store open. The restore stays scheduled for the next start.
-        Err(ImportError::Open(OpenError::InUse { .. })) => return false,
-        // The archive stays, so that the next start completes it.
-        Err(ImportError::State(error)) => {
-            error!(code = "archive_partly_read", %error, "Sessions and messages of an archive are restored, but not all other state");
-            return true;
-        }
-        Err(error) => {
-            let reason = error_chain(&error);
-            error!(
-                code = "archive_refused",
-                reason, "Could not restore an archive; stored data is unchanged"
-            );
-        }
-    }
-    if let Err(error) = fs::remove_file(&path) {
-        error!(code = "archive_not_removed", %error, "Could not clear the scheduled restore; the next start will restore the same archive again");
-    }
-    true
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
@@ -420,6 +347,7 @@ mod tests {
     use wire_message::Seed;
 
     use super::*;
+    use crate::backup::restore_scheduled_archive;
 
     const OPTIONS: Options = Options {
         memory_bytes: 8 << 20,
@@ -433,12 +361,17 @@ mod tests {
         opened.map(drop).map_err(|error| error.to_string())
     }
 
-    fn restore(name: &str, replace: bool) -> PendingRestore {
-        PendingRestore {
-            filename: name.to_owned(),
-            replace,
-            ..PendingRestore::default()
-        }
+    /// Whether a scheduled archive is restored.
+    fn restore(data_dir: &Path) -> bool {
+        let target = RestoreTarget {
+            data_dir: data_dir.to_owned(),
+            file: None,
+            environment: Vec::new(),
+            is_member: false,
+            check: Box::new(|_| Ok(())),
+        };
+        let restored = restore_scheduled_archive(data_dir, || Ok(target));
+        restored.expect("it is finished").is_some()
     }
 
     fn names(archives: &Archives) -> Vec<String> {
@@ -463,23 +396,15 @@ mod tests {
         assert_eq!(read(0, 8).expect("it exists"), b"SKEINARC");
         assert_eq!(read(made.bytes, 8).expect("it exists"), b"");
         archives
-            .schedule_restore(restore("a.skein", true))
+            .schedule_restore("a.skein", RestoreRequest::default())
             .expect("the archive is complete");
         archives.delete("a.skein").expect("it exists");
         assert!(names(&archives).is_empty());
         assert!(matches!(read(0, 8), Err(ArchiveError::Missing)));
-        assert!(restore_scheduled_archive(
-            folder.path(),
-            Vec::new,
-            |_, _| Ok(())
-        ));
+        assert!(restore(folder.path()));
         let store = Database::open_to_read(&folder.path().join("store"), OPTIONS);
         assert!(store.is_ok(), "{store:?}");
-        let restarted = Archives::new(Some(folder.path()));
-        assert!(
-            !restarted.cancel_restore().expect("there is a folder"),
-            "the restore runs once"
-        );
+        assert!(!restore(folder.path()), "the restore runs once");
     }
 
     #[test]
@@ -498,11 +423,9 @@ mod tests {
         let directory = folder.path().join(FOLDER);
         assert_eq!(fs::read_dir(&directory).expect("it exists").count(), 0);
         fs::write(directory.join("b"), "SKEINARC and no more").expect("written");
-        assert!(matches!(
-            archives.inspect("b"),
-            Err(ArchiveError::Damaged(_))
-        ));
-        assert!(!archives.cancel_restore().expect("there is a folder"));
+        let scheduled = archives.schedule_restore("b", RestoreRequest::default());
+        assert!(scheduled.is_ok() && !restore(folder.path()));
+        assert!(!folder.path().join("import.skein").exists());
         for number in 1..ARCHIVES_MAX {
             fs::write(directory.join(number.to_string()), "").expect("written");
         }

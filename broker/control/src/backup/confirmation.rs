@@ -1,4 +1,4 @@
-//! The confirmation that a restored copy is the real broker, after which it restarts.
+//! The confirmation of a restore, or that a restored copy is the real broker. The broker then restarts.
 
 use core::time::Duration;
 
@@ -14,11 +14,11 @@ pub struct RestartDelay {
     _receiver: watch::Receiver<bool>,
 }
 
-/// Whether this process was confirmed.
+/// Whether this process has had a confirmation.
 #[derive(Debug, Default)]
-pub(crate) struct CopyConfirmation(watch::Sender<bool>);
+pub(crate) struct Confirmation(watch::Sender<bool>);
 
-impl CopyConfirmation {
+impl Confirmation {
     pub(crate) fn confirm(&self) -> RestartDelay {
         let delay = RestartDelay {
             _receiver: self.0.subscribe(),

@@ -47,7 +47,6 @@ pub fn text(snapshot: &Snapshot) -> String {
         let mode = format!("encrypted by the broker; the kernel {kernel} do it");
         lines.push(line("tls", &mode));
     }
-    lines.extend(snapshot.restore.iter().map(|it| line("restore", it)));
     lines.extend(snapshot.unconfirmed.iter().map(|it| line("copy", it)));
     lines.concat()
 }
@@ -145,7 +144,6 @@ pub fn json(snapshot: &Snapshot) -> String {
         "queued_messages": snapshot.queued_messages(),
         "queued_for_bridges": snapshot.queued_for_bridges,
         "usage": usage.collect::<Vec<_>>(),
-        "pending_restore": snapshot.restore,
         "unconfirmed_copy": snapshot.unconfirmed.is_some(),
         "open_files_max": node.open_files_max,
         "listeners": listeners.collect::<Vec<_>>(),

@@ -12,7 +12,6 @@ use shard_runtime::{
 
 use super::usage::ResourceUsage;
 use crate::access::AuthStats;
-use crate::backup::PendingRestore;
 use crate::process::ProcessMetrics;
 
 /// The description of this node. Only the listeners change at run time.
@@ -88,8 +87,6 @@ impl From<&Turns> for LoopMetrics {
 /// The broker's state and metrics at one moment.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
-    /// The restore that was chosen and has not run yet.
-    pub restore: Option<PendingRestore>,
     /// What is on hold and why, if this node is an unconfirmed copy.
     pub unconfirmed: Option<&'static str>,
     /// This node's description.

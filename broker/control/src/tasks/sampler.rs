@@ -81,8 +81,6 @@ async fn check_alarms(
     now: &Snapshot,
     rates: Vec<FailureRate>,
 ) {
-    let restore = now.restore.as_ref().map(ToString::to_string);
-    shared.alarms.set_external("restore_pending", restore);
     let unconfirmed = now.unconfirmed.map(str::to_owned);
     shared.alarms.set_external("copy_unconfirmed", unconfirmed);
     let cluster = shared.cluster.get().map(Cluster::view);

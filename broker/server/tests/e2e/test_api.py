@@ -17,6 +17,7 @@ import pytest
 import transports
 import wire
 from broker import HOST, binary, until
+from restores import restore
 
 pytestmark = [pytest.mark.skein, pytest.mark.management]
 
@@ -204,14 +205,9 @@ def test_what_is_stored_is_archived_and_brought_back(broker):
     assert saved.read_bytes() == (broker.folder / "data" / "archives" / name).read_bytes()
     run(broker, "clients", "kick", "c")
     run(broker, "publish", "a", "after", "--qos", "1", "--retain")
-    run(broker, "data", "backup", "restore", name)
-    run(broker, "data", "backup", "restore", "--cancel")
-    assert api(broker, "DELETE", "/data/import")[0] == 404
-    assert "next start" in run(broker, "data", "backup", "restore", name)
+    restore(broker, name)
     run(broker, "data", "backup", "delete", name)
     assert api(broker, "GET", "/data/files")[1]["meta"]["count"] == 0
-    assert broker.terminate() == 0
-    broker.start()
     assert run(broker, "retained", "show", "a") == "before"
     client = broker.client("c", **kept)
     assert client.message().payload == b"before"

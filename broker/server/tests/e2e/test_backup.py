@@ -8,6 +8,7 @@ import pytest
 import wire
 from bridges import ok, rule
 from broker import until
+from restores import restore
 from test_api import api, run
 from test_changes import LIMIT, value
 from test_cluster import NODES, connected, form
@@ -67,8 +68,7 @@ def test_an_archive_holds_all_state_and_merges_it(source, start):
     assert add(target, "eve", "other").returncode == 0
     assert add(target, "zoe", "x").returncode == 0
     shutil.copytree(source.folder / "data/archives", target.folder / "data/archives")
-    assert "skein data confirm" in run(target, "data", "backup", "restore", name, "--include-access")
-    again(target, False)
+    assert "skein data confirm" in restore(target, name, reason="lost-site")
     assert "unconfirmed copy" in run(target, "status")
     assert known(target) == known(source) | {"user zoe"}
     assert api(target, "GET", USERS)[1]["meta"]["count"] == 2
@@ -78,9 +78,8 @@ def test_an_archive_holds_all_state_and_merges_it(source, start):
     assert len(secrets) == 1
 
 
-def restore(broker, name, *flags):
-    run(broker, "data", "backup", "restore", name, *flags)
-    again(broker, False)
+def rules_after_restore(broker, name, *flags):
+    restore(broker, name, *flags)
     return [each["id"] for each in ok(broker, "GET", "/rules")["data"]]
 
 
@@ -89,7 +88,7 @@ def logged(broker, code):
     return [line for line in broker.log().splitlines() if code in line][-1]
 
 
-def test_a_restore_merges_settings_unless_it_is_told_to_replace_them(broker):
+def test_a_restore_merges_settings_and_keeps_access_control(broker):
     def deny(topic):
         acl = [{"type": "file", "rules": f"deny all publish {topic}\nallow all"}]
         ok(broker, "PUT", "/configs", {"authorization.sources": acl})
@@ -107,16 +106,13 @@ def test_a_restore_merges_settings_unless_it_is_told_to_replace_them(broker):
     # As if the archive were that of another site.
     installation = broker.folder / "data/installation.json"
     installation.write_text(json.dumps(json.loads(installation.read_text()) | {"id": "own"}))
-    assert restore(broker, name) == ["new", "old"]
+    assert rules_after_restore(broker, name) == ["new", "old"]
     assert json.loads(installation.read_text())["id"] == "own"
     assert value(broker, window) == (77, "change") and window in logged(broker, "settings_replaced")
     assert broker.client("p").publish("new", "x", 1).code == 0x87
     assert "authorization.sources" in logged(broker, "settings_kept")
     history = ok(broker, "GET", "/config/history")
     assert (len(history), history[0]["by"]) == (8, "restore")
-    assert restore(broker, name, "--replace") == ["old"]
-    assert "rule_engine.rules.new" in logged(broker, "settings_replaced")
-    assert broker.client("p").publish("new", "x", 1).code == 0x87
     restore(broker, name, "--include-access")
     assert broker.client("p").publish("old", "x", 1).code == 0x87
 
@@ -129,7 +125,8 @@ def test_settings_of_an_archive_that_would_prevent_a_start_are_left_out(broker):
     (broker.folder / "acl").unlink()
     rule(broker, 'SELECT * FROM "t"')
     broker.expect_log("settings_not_restored")
-    assert restore(broker, name) == ["r"]
+    assert "no setting of the archive returns" in run(broker, "data", "backup", "restore", name, "--dry-run")
+    assert rules_after_restore(broker, name) == ["r"]
     assert "acl" in logged(broker, "settings_not_restored")
 
 

@@ -10,6 +10,7 @@ from backends import Http
 from bridges import action, alarms, await_status, call, connector, ok, rule, source
 from broker import HOST, free_port, until
 from replicated import PEER_WARNINGS, connected, form, start_all, status, wait_until_settled
+from restores import restore
 
 pytestmark = [pytest.mark.skein, pytest.mark.storage]
 
@@ -36,13 +37,6 @@ def skein(broker, *words):
 
 def archive(broker):
     return broker.folder / "data/archives" / ok(broker, "POST", "/data/export")["filename"]
-
-
-def restore(broker, file, *flags):
-    said = skein(broker, "data", "backup", "restore", file.name, *flags)
-    assert broker.terminate() == 0
-    broker.start()
-    return said
 
 
 def admits(broker, user, password):
@@ -78,14 +72,16 @@ def test_a_restore_revives_no_account_unless_it_is_asked_to(broker):
     revoked = ([], ["present"], [], [("changed", b"new")])
     plan = ok(broker, "POST", "/data/import", {"filename": file.name, "dry_run": True})
     assert "api.keys.leaked" in plan["settings_kept"] and not plan["unconfirmed_copy"]
-    assert ok(broker, "GET", "/data/files")["pending_restore"] is None
-    restore(broker, file)
+    assert plan["settings_still_deleted"] == ["api.keys.leaked", "dashboard.users.former"]
+    assert plan["users"] == {"restored": 0, "still_deleted": 1, "kept": 1}
+    assert plan["bans"]["still_deleted"] == 1 and "--include-access" in plan["message"]
+    restore(broker, file.name)
     assert access(broker) == revoked
     # A deletion is still known after a restore.
     assert broker.terminate() == 0
-    skein(broker, "data", "import", "--data-dir", "data", "--from", str(file), "--replace")
+    skein(broker, "data", "import", "--data-dir", "data", "--from", str(file), "--reason", "mistake")
     assert access(broker.start()) == revoked
-    restore(broker, file, "--include-access")
+    restore(broker, file.name, "--include-access")
     assert access(broker) == before
     assert call(broker, "POST", "/data/confirm")[0] == 404
 
@@ -97,7 +93,7 @@ def test_a_deleted_authenticator_and_acl_source_return(broker):
     file = archive(broker)
     skein(broker, "config", "set", "authentication", "[]", "--yes")
     skein(broker, "config", "set", "authorization.sources", "[]", "--yes")
-    assert "settings restored: authentication, authorization.sources" in restore(broker, file)
+    assert "settings restored: authentication, authorization.sources" in restore(broker, file.name)
     assert not admits(broker, None, None)
     assert broker.client("c", user="u", password=b"p").subscribe(("a", 1)).codes == [0x87]
 

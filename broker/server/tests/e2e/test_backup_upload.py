@@ -40,8 +40,8 @@ def test_a_wrong_frame_length_costs_no_memory_at_upload_or_restore(broker):
     status, message = upload(broker, "damaged", damaged)
     assert status == 400 and "checksum of frame 1" in message
     assert peak_bytes(broker) < bound
-    ok(broker, "POST", "/data/import", {"filename": path.name})
-    path.write_bytes(damaged)
+    # As if it were damaged after its restore was confirmed.
+    (broker.folder / "data/import.skein").write_bytes(damaged)
     broker.expect_log("archive_refused")
     again(broker, False)
     assert "checksum of frame 1" in broker.log()

@@ -261,7 +261,7 @@ def test_a_cluster_is_restored_as_the_guide_says_with_its_newest_archive(nodes):
         wipe(node)
     for node in nodes:
         follow(
-            "backup.md",
+            "restore.md",
             "Restore a cluster",
             node,
             {"/var/lib/skein": "data"},

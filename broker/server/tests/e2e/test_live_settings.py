@@ -1,4 +1,4 @@
-"""What an operator sets is what runs: settings without a restart, overridden values and pending restores."""
+"""What an operator sets is what runs: settings without a restart, and overridden values."""
 
 import json
 
@@ -10,7 +10,6 @@ from raw import RawClient
 from test_api import run
 
 pytestmark = [pytest.mark.skein, pytest.mark.management]
-KEPT = {"clean": False, "props": {"session_expiry": 1000}}
 
 
 def change(broker, values):
@@ -204,45 +203,3 @@ def test_a_duration_without_a_unit_gets_a_warning(broker):
     broker.expect_log("config_warning")
     for said in broker.log(), check(broker), run(broker, "config", "set", "mqtt.idle_timeout", "3600"):
         assert "3600 means 3s600ms" in said
-
-
-def test_a_restore_discards_newer_messages_only_if_it_is_confirmed(broker):
-    broker.expect_log("restore_on_hold")
-    away = broker.client("away", **KEPT)
-    away.subscribe(("t", 1))
-    away.close()
-    name = ok(broker, "POST", "/data/export")["filename"]
-    run(broker, "data", "backup", "restore", name)
-    run(broker, "data", "backup", "delete", name)
-    for said in run(broker, "status"), run(broker, "data", "backup", "list"):
-        assert f"{name} will be restored" in said
-    broker.client("p").publish("t", "newer", 1)
-    broker.kill()
-    broker.start()
-    assert f"{name} will not be restored" in run(broker, "status")
-    assert broker.client("away", **KEPT).message().payload == b"newer"
-    until(lambda: "restore_pending" in alarms(broker), "an alarm is raised", 30, 0.1)
-
-    run(broker, "data", "backup", "restore", name, "--discard-newer")
-    broker.client("p").publish("t", "discarded", 1)
-    broker.kill()
-    broker.start()
-    broker.client("away", **KEPT).quiet()
-    assert ok(broker, "GET", "/data/files")["pending_restore"] is None
-
-
-@pytest.mark.config({"authentication": [{"backend": "built_in_database"}]})
-def test_changes_of_settings_users_rules_and_bans_hold_a_restore(broker):
-    broker.expect_log("restore_on_hold")
-    name = ok(broker, "POST", "/data/export")["filename"]
-    rules = {"rules": [{"permission": "deny", "action": "all", "topic": "t"}]}
-    for path, body in [
-        ("/authorization/sources", {"type": "built_in_database"}),
-        ("/authorization/sources/built_in_database/rules/all", rules),
-        ("/authentication/password_based:built_in_database/users", {"user_id": "u", "password": "p"}),
-        ("/banned", {"as": "clientid", "who": "c"}),
-    ]:
-        ok(broker, "POST", "/data/import", {"filename": name})
-        assert not ok(broker, "GET", "/data/files")["pending_restore"]["on_hold"]
-        ok(broker, "POST", path, body)
-        assert ok(broker, "GET", "/data/files")["pending_restore"]["on_hold"], path

@@ -165,7 +165,7 @@ def test_a_repaired_or_restored_node_brings_nothing_back_into_a_healthy_cluster(
     wait_until_serving(nodes[:2])
     assert_state(nodes[0], devices, ["1"])
     data(node, 0, "repair", "--data-dir", "data", "--to", "repaired")
-    data(node, 0, "import", "--data-dir", "repaired", "--from", file, "--replace")
+    data(node, 0, "import", "--data-dir", "repaired", "--from", file, "--reason", "mistake")
     node.settings["node.data_dir"] = str(node.folder / "repaired")
     node.start()
     wait_until_imported(nodes)

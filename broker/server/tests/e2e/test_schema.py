@@ -58,8 +58,6 @@ def test_no_answer_is_an_error_of_ours_or_outside_the_description(broker):
     broker.expect_log("can't be applied")
     # It also invents query parameters.
     broker.expect_log("api_parameters_ignored")
-    # It may choose an archive to restore, and then write newer data.
-    broker.expect_log("restore_on_hold")
     # Something to find.
     client = broker.client("c", wire.V5, props={"session_expiry": 100})
     client.subscribe(("a/#", 1))
@@ -67,6 +65,8 @@ def test_no_answer_is_an_error_of_ours_or_outside_the_description(broker):
     broker.client("away", wire.V5, props={"session_expiry": 100}).disconnect()
     # The watches go on for as long as somebody reads: see test_api.py. The next test covers the other two.
     excluded = [f"--exclude-path={path}" for path in ("/watch", "/watch/topics", "/request", "/subscribe")]
+    # A restore restarts the broker.
+    excluded.append("--exclude-path=/data/import")
     fuzz(broker, 500, *excluded, "--max-time", str(SECONDS))
 
 

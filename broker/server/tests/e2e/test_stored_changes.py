@@ -14,6 +14,7 @@ from bridges import ok
 from broker import HOST, Broker, free_port, until
 from datagrams import gateway
 from replicated import SMALL, start_all, wait_until_settled
+from restores import restore
 
 pytestmark = [pytest.mark.skein, pytest.mark.storage]
 SAMPLE, ARCHIVE = "0.6.0-changes", "n0.skein"
@@ -58,17 +59,15 @@ def test_a_cluster_starts_changes_and_rolls_back_without_them(start, tmp_path):
         assert_migrated(node, "7")
 
 
-@pytest.mark.parametrize("flags", [[], ["--replace"]], ids=["merged", "replaced"])
-def test_a_backup_is_restored_without_them(start, tmp_path, flags):
+def test_a_backup_is_restored_without_them(start, tmp_path):
     old_cluster.unpack(SAMPLE, tmp_path, None)
     broker = start(gateway("mqttsn")[0])
     broker.expect_log("settings_replaced")
     skein(broker, "config", "set", INFLIGHT, "9")
     name = ok(broker, "POST", "/data/export")["filename"]
     shutil.copy(tmp_path / ARCHIVE, broker.folder / "data/archives" / name)
-    skein(broker, "data", "backup", "restore", name, *flags)
-    assert broker.terminate() == 0
-    assert_migrated(broker.start(), "8")
+    restore(broker, name)
+    assert_migrated(broker, "8")
 
 
 def write(folder):

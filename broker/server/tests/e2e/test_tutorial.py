@@ -209,7 +209,7 @@ def lose_the_disk(terminal, broker):
     assert "Not authorized" in terminal.run('mosquitto_pub "${sensor2[@]}" -t devices/sensor-2/telemetry -n')
 
     wipe()
-    (procedure,) = (it for it in blocks("broker/docs/guide/backup.md") if "systemctl stop" in it)
+    (procedure,) = (it for it in blocks("broker/docs/guide/restore.md") if "systemctl stop" in it)
     procedure = re.sub(r"sudo systemctl .*|sudo (-u skein )?|-o skein -g skein", "", procedure)
     terminal.run(procedure.replace("/var/lib/skein", "data"))
     broker.start()

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use store_model::{BufferKey, DiskPressure, Number, StoreState, VisitBuffer};
-use store_rocks::{AppendListener, Store, VerifyCursor, WriteCallback};
+use store_rocks::{AppendListener, Store, VerifyCursor};
 
 use super::metrics::metrics;
 use super::opening::error_chain;
@@ -104,14 +104,6 @@ impl StoreHandle {
     #[must_use]
     pub fn offers(&self) -> &Offers {
         &self.1
-    }
-
-    /// See [`Store::before_client_data`].
-    pub fn before_client_data(&self, callback: WriteCallback) {
-        let store = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        if let Some(store) = store.as_ref() {
-            store.before_client_data(callback);
-        }
     }
 
     /// Whether the store holds replicated partitions. May block on disk I/O.

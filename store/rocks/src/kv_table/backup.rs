@@ -65,7 +65,11 @@ impl KvTable {
     }
 
     /// Opens a KV table that no process has open, and writes nothing.
-    pub(crate) fn open_to_read(folder: &Path) -> Result<Self, KvTableError> {
+    ///
+    /// # Errors
+    ///
+    /// [`KvTableError`], also if it does not exist.
+    pub fn open_to_read(folder: &Path) -> Result<Self, KvTableError> {
         let failed = |reason: String| KvTableError {
             folder: folder.into(),
             reason,

@@ -50,9 +50,9 @@ fn archive(data_dir: &Path) -> Vec<u8> {
 }
 
 fn restored(data_dir: &Path, mut archive: &[u8], existing: Existing) -> RestoredState {
-    restore(data_dir, OPTIONS, &mut archive, existing, existing, &[])
-        .expect("it is restored")
-        .1
+    let (from, all) = (&mut archive, &mut |_: &store_archive::Item<'_>| true);
+    let done = restore(data_dir, OPTIONS, from, existing, existing, &[], all);
+    done.expect("it is restored").1
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn only_an_archive_of_another_data_directory_makes_an_unconfirmed_copy() {
     put(&other, "secret", b"two");
     let bytes = archive(&source);
     for (target, is_copy) in [(&source, false), (&other, true)] {
-        let found = store_rocks::inspect(target, &mut &bytes[..], "changes.json");
+        let found = store_rocks::inspect(target, &mut &bytes[..], "changes.json", &mut |_| {});
         let found = found.expect("it is intact");
         assert_eq!(
             (found.file, found.is_foreign),
@@ -159,6 +159,7 @@ fn an_archive_that_is_cut_or_leads_outside_changes_nothing() {
             Existing::Replace,
             Existing::Replace,
             &[],
+            &mut |_| true,
         );
         let refused = refused.expect_err("it is refused");
         assert!(

@@ -151,6 +151,7 @@ fn an_archive_holds_partitions_with_their_unapplied_entries() {
         Existing::Keep,
         Existing::Keep,
         &[],
+        &mut |_| true,
     )
     .expect("it is intact");
     assert!(!target.path().join("partition-map-id").exists());

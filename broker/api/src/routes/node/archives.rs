@@ -1,4 +1,4 @@
-//! Backup archives, which are created online and restored at the next start.
+//! Backup archives, which are created online and restored in a restart.
 
 pub(crate) mod upload;
 
@@ -6,7 +6,10 @@ use axum::body::Body as AnyBody;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use broker_control::{Archive, ArchiveError, BrokerHandle, PendingRestore, UNCONFIRMED};
+use broker_control::{
+    Archive, ArchiveError, BrokerHandle, EntryCounts, RestorePreview, RestoreReason,
+    RestoreRequest, UNCONFIRMED,
+};
 use futures_lite::stream;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -44,40 +47,10 @@ impl ArchiveView {
     }
 }
 
-/// A restore that was chosen and has not run yet
-#[derive(Serialize, ToSchema)]
-#[schema(as = PendingRestore)]
-#[expect(clippy::struct_excessive_bools, reason = "the fields of a response")]
-pub(crate) struct RestoreView {
-    filename: String,
-    replace: bool,
-    include_access: bool,
-    discard_newer: bool,
-    /// Newer data was acknowledged, so a start skips the restore until it is chosen again
-    on_hold: bool,
-    /// Human-readable description
-    message: String,
-}
-
-impl From<PendingRestore> for RestoreView {
-    fn from(restore: PendingRestore) -> Self {
-        Self {
-            message: restore.to_string(),
-            filename: restore.filename,
-            replace: restore.replace,
-            include_access: restore.include_access,
-            discard_newer: restore.discard_newer,
-            on_hold: restore.on_hold,
-        }
-    }
-}
-
 /// A page of archives
 #[derive(Serialize, ToSchema)]
 pub(crate) struct ArchivesPage {
     data: Vec<ArchiveView>,
-    /// The restore that was chosen and has not run yet
-    pending_restore: Option<RestoreView>,
     meta: PageMeta,
 }
 
@@ -94,22 +67,48 @@ pub(crate) struct ArchivesQuery {
     limit: Option<usize>,
 }
 
+/// What has happened
+#[derive(Clone, Copy, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[schema(as = RestoreReason)]
+pub(crate) enum Reason {
+    /// Something was deleted or changed. Access control stays as it is
+    Mistake,
+    /// This broker has lost its data. Everything returns
+    LostDisk,
+    /// A backup is tested. Everything returns, in an unconfirmed copy
+    Drill,
+    /// This standby takes over. Everything returns, in a copy that waits for `POST /data/confirm`
+    LostSite,
+}
+
+impl From<Reason> for RestoreReason {
+    fn from(reason: Reason) -> Self {
+        match reason {
+            Reason::Mistake => Self::Mistake,
+            Reason::LostDisk => Self::LostDisk,
+            Reason::Drill => Self::Drill,
+            Reason::LostSite => Self::LostSite,
+        }
+    }
+}
+
 /// The archive to restore
 #[derive(Deserialize, ToSchema)]
-#[schema(as = ChosenArchive)]
-pub(crate) struct RestoreRequest {
+pub(crate) struct ChosenArchive {
     filename: String,
-    /// Replace the run-time settings with those of the archive instead of merging them by key
-    replace: Option<bool>,
-    /// Also restore API keys, dashboard users, MQTT users, ACL rules, bans and access settings, so that deleted accounts and old passwords work again
+    /// Required, except for a dry run
+    reason: Option<Reason>,
+    /// Also return API keys, dashboard users, MQTT users, ACL rules, bans, tenants, listeners and the other access settings to the
+    /// state of the archive, so that deleted accounts and old passwords work again
     include_access: Option<bool>,
-    /// Only report what the restore would keep and replace
+    /// Only report what would return
     dry_run: Option<bool>,
-    /// Restore even over data that is acknowledged from now on. Otherwise such data puts the restore on hold
+    /// In place of `reason`: `lost_site` if a broker without run-time settings gets another's archive, and otherwise `mistake`
     discard_newer: Option<bool>,
 }
 
-impl Audited for RestoreRequest {
+impl Audited for ChosenArchive {
     fn audit(&self, names: &mut AuditNames) {
         names.add(&self.filename);
         for (flag, name) in [
@@ -120,11 +119,36 @@ impl Audited for RestoreRequest {
                 names.add(name);
             }
         }
+        if let Some(reason) = self.reason {
+            let reason = serde_json::json!(RestoreReason::from(reason));
+            names.add(reason.as_str().unwrap_or_default());
+        }
     }
 }
 
-/// What a restore will do
-#[derive(Default, Serialize, ToSchema)]
+/// What becomes of the archived entries that differ from the present ones
+#[derive(Serialize, ToSchema)]
+pub(crate) struct RestoredEntries {
+    /// They are added, or replace the present entry
+    restored: u64,
+    /// They were deleted since, and do not return
+    still_deleted: u64,
+    /// They were changed since, and keep their present value
+    kept: u64,
+}
+
+impl From<EntryCounts> for RestoredEntries {
+    fn from(counts: EntryCounts) -> Self {
+        Self {
+            restored: counts.restored,
+            still_deleted: counts.still_deleted,
+            kept: counts.kept,
+        }
+    }
+}
+
+/// What a restore returns, and what not
+#[derive(Serialize, ToSchema)]
 pub(crate) struct ImportReport {
     /// Human-readable description
     message: String,
@@ -134,10 +158,47 @@ pub(crate) struct ImportReport {
     settings_removed: Vec<String>,
     /// The settings that stay as they are, although the archive differs
     settings_kept: Vec<String>,
+    /// Those of `settings_kept` that stay deleted
+    settings_still_deleted: Vec<String>,
+    /// The settings whose archived values belong to one node, such as its addresses
+    settings_left_out: Vec<String>,
+    /// Why none of the archive's settings return
+    settings_error: Option<String>,
+    users: RestoredEntries,
+    acl_rules: RestoredEntries,
+    bans: RestoredEntries,
+    /// The tenants whose limits or state change
+    tenants_changed: Vec<String>,
+    /// The archived sessions of removed devices and tenants, which do not return
+    sessions_left_out: usize,
+    /// The protection that ends, which needs confirmation
+    warnings: Vec<String>,
     /// The connectors, webhooks, ExHook servers and exporters of the restored broker
     outside_systems: Vec<String>,
-    /// The archive is another broker's, so those stay on hold until `POST /data/confirm`
+    /// The broker will be an unconfirmed copy, so those stay on hold until `POST /data/confirm`
     unconfirmed_copy: bool,
+}
+
+impl ImportReport {
+    fn new(message: String, preview: RestorePreview) -> Self {
+        Self {
+            message,
+            settings_restored: preview.settings.restored,
+            settings_removed: preview.settings.removed,
+            settings_kept: preview.settings.kept,
+            settings_still_deleted: preview.settings.still_deleted,
+            settings_left_out: preview.settings.left_out,
+            settings_error: preview.settings_error,
+            users: preview.users.into(),
+            acl_rules: preview.acl_rules.into(),
+            bans: preview.bans.into(),
+            tenants_changed: preview.tenants_changed,
+            sessions_left_out: preview.sessions_left_out,
+            warnings: preview.settings.ended,
+            outside_systems: preview.settings.outside,
+            unconfirmed_copy: preview.is_copy,
+        }
+    }
 }
 
 /// The result of confirming a copy
@@ -150,7 +211,9 @@ pub(crate) struct CopyConfirmed {
 impl From<ArchiveError> for Problem {
     fn from(error: ArchiveError) -> Self {
         let code = match error {
-            ArchiveError::Damaged(_) | ArchiveError::Name => ErrorCode::BadRequest,
+            ArchiveError::Damaged(_) | ArchiveError::Name | ArchiveError::Refused(_) => {
+                ErrorCode::BadRequest
+            }
             ArchiveError::Exists => ErrorCode::AlreadyExists,
             ArchiveError::Full => ErrorCode::ExceedLimit,
             ArchiveError::Missing | ArchiveError::NoStore => ErrorCode::NotFound,
@@ -186,7 +249,6 @@ pub(crate) async fn list_archives(
     let view = |archive| ArchiveView::new(node.clone(), archive);
     Ok(Json(ArchivesPage {
         data: all.into_iter().map(view).collect(),
-        pending_restore: broker.pending_restore().map(RestoreView::from),
         meta,
     }))
 }
@@ -231,74 +293,50 @@ pub(crate) async fn delete_archive(
     Ok(StatusCode::NO_CONTENT)
 }
 
-declare!(schedule_restore: access = Administrator, scope = System, cluster = Local);
-/// Schedule an archive to be restored at the broker's next start
+declare!(restore_archive: access = Administrator, scope = System, cluster = Local);
+/// Restore an archive
 ///
-/// A running broker can't restore, because its sessions are in use. The archive is verified now; the result of the restore is logged at the
-/// next start. Its sessions, retained messages and settings replace those of the same name. Access control stays as it is, except that
-/// an emptied list of authenticators or ACL sources returns.
-#[utoipa::path(post, path = "/data/import", operation_id = "choose_archive", tag = "Archives", request_body = RestoreRequest, responses((status = 202, body = ImportReport)))]
-pub(crate) async fn schedule_restore(
+/// The broker verifies the archive, answers with what will return, and restarts by itself to restore it. The archive's sessions with
+/// their queues, retained messages and settings replace those of the same name. The result is logged.
+#[utoipa::path(post, path = "/data/import", operation_id = "choose_archive", tag = "Archives", request_body = ChosenArchive, responses((status = 202, body = ImportReport)))]
+pub(crate) async fn restore_archive(
     broker: BrokerHandle,
     context: Context,
-    Body(request): Body<RestoreRequest>,
-) -> Result<(StatusCode, Json<ImportReport>), Problem> {
-    if request.include_access == Some(true) && !context.caller.scopes.is_unrestricted() {
+    Body(chosen): Body<ChosenArchive>,
+) -> Result<Response, Problem> {
+    let mut request = RestoreRequest {
+        reason: chosen.reason.map(RestoreReason::from),
+        include_access: chosen.include_access == Some(true),
+    };
+    let preview = broker.preview_restore(chosen.filename.clone(), request);
+    let preview = preview.await?;
+    if preview.restores_access() && !context.caller.scopes.is_unrestricted() {
         let message = "a key with scopes may not change users or API keys";
         return Err(Problem::new(ErrorCode::ApiKeyNotAllow, message));
     }
-    let restore = PendingRestore {
-        filename: request.filename,
-        replace: request.replace.unwrap_or_default(),
-        include_access: request.include_access.unwrap_or_default(),
-        discard_newer: request.discard_newer.unwrap_or_default(),
-        on_hold: false,
-    };
-    let is_dry_run = request.dry_run.unwrap_or_default();
-    let mut message = if is_dry_run {
-        format!("dry run: {} is not scheduled", restore.filename)
-    } else {
-        restore.to_string()
-    };
-    let is_confirmed = context.is_confirmed;
-    let (plan, is_copy) = broker
-        .schedule_restore(restore, is_dry_run, is_confirmed)
-        .await?;
-    if let Ok(plan) = &plan
-        && !plan.ended.is_empty()
-        && !is_dry_run
-        && !is_confirmed
-    {
-        let message = format!("{UNCONFIRMED}{}{HOW_TO_CONFIRM}", plan.ended.join("; "));
+    let mut lines = preview.to_string();
+    if !broker.streams().is_empty() {
+        lines += "Streams and queues keep their messages. If restored settings remove one or lower its limits, \
+                  an alarm is raised, and the messages are deleted after 24 hours.\n";
+    }
+    if chosen.dry_run == Some(true) {
+        let report = ImportReport::new(lines + "dry run: nothing is restored", preview);
+        return Ok((StatusCode::ACCEPTED, Json(report)).into_response());
+    }
+    if request.reason.is_none() && chosen.discard_newer != Some(true) {
+        let message =
+            "a restore replaces newer data and restarts the broker, so it needs a `reason`";
+        return Err(Problem::bad_request(message));
+    }
+    let ended = &preview.settings.ended;
+    if !ended.is_empty() && !context.is_confirmed {
+        let message = format!("{UNCONFIRMED}{}{HOW_TO_CONFIRM}", ended.join("; "));
         return Err(Problem::new(ErrorCode::ConfirmationRequired, message));
     }
-    message += "\nsessions, retained messages and files: replaced by those of the same name in the archive\n";
-    let settings = match &plan {
-        Ok(plan) => plan.to_string(),
-        Err(reason) => format!(
-            "all settings are kept, because those of the archive can't be restored: {reason}"
-        ),
-    };
-    message += &settings;
-    if is_copy {
-        message += "\nThe archive is another broker's, so outside systems stay on hold until `skein data confirm`.";
-    }
-    if !broker.streams().is_empty() {
-        message += "\nStreams and queues keep their messages. If restored settings remove one or lower its limits, \
-                    an alarm is raised, and the messages are deleted after 24 hours.";
-    }
-    let mut report = ImportReport {
-        message,
-        unconfirmed_copy: is_copy,
-        ..ImportReport::default()
-    };
-    if let Ok(plan) = plan {
-        report.settings_restored = plan.restored;
-        report.settings_removed = plan.removed;
-        report.settings_kept = plan.kept;
-        report.outside_systems = plan.outside;
-    }
-    Ok((StatusCode::ACCEPTED, Json(report)))
+    request.reason = Some(preview.reason);
+    let delay = broker.restore(chosen.filename, request).await?;
+    let report = ImportReport::new(lines + "The broker restarts now, and restores it.", preview);
+    Ok((StatusCode::ACCEPTED, Extension(delay), Json(report)).into_response())
 }
 
 declare!(confirm_copy: access = Administrator, scope = System, cluster = Broadcast(First));
@@ -314,15 +352,4 @@ pub(crate) async fn confirm_copy(broker: BrokerHandle) -> Result<Response, Probl
     let message = "confirmed: the broker restarts, and then connects to outside systems".to_owned();
     let body = Json(CopyConfirmed { message });
     Ok((StatusCode::ACCEPTED, Extension(delay), body).into_response())
-}
-
-declare!(cancel_restore: access = Administrator, scope = System, cluster = Local);
-/// Cancel a scheduled restore
-#[utoipa::path(delete, path = "/data/import", operation_id = "forget_chosen_archive", tag = "Archives", responses((status = 204, description = "Cancelled")))]
-pub(crate) async fn cancel_restore(broker: BrokerHandle) -> Result<StatusCode, Problem> {
-    let was_scheduled = broker.cancel_restore().await?;
-    let nothing = || Problem::not_found("no restore is scheduled");
-    was_scheduled
-        .then_some(StatusCode::NO_CONTENT)
-        .ok_or_else(nothing)
 }

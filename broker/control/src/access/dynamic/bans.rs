@@ -141,7 +141,7 @@ impl Ban {
         })
     }
 
-    pub(super) fn read(text: &[u8]) -> Option<Self> {
+    pub(crate) fn read(text: &[u8]) -> Option<Self> {
         let fields: Value = serde_json::from_slice(text).ok()?;
         let text = |name: &str| -> Option<Box<str>> { Some(fields.get(name)?.as_str()?.into()) };
         let until = fields.get("until")?;

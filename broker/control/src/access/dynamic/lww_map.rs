@@ -49,6 +49,9 @@ pub(crate) type HeaderFn<'a> = &'a mut dyn FnMut(isize) -> Vec<u8>;
 /// Maximum number of tombstones removed per write.
 const PURGE_BATCH: usize = 64;
 
+/// The highest rank of a restored entry: the timestamp of a day in 2004. Beyond it, the tie-breaker decides.
+const RANK_MAX: u64 = 1 << 56;
+
 /// Keys per batch when replication metadata is created or cleared.
 const METADATA_BATCH: usize = 10_000;
 
@@ -119,6 +122,11 @@ impl LwwMap {
     /// Whether the table comes from a backup, and [`Self::finish_restore`] has not been called yet.
     pub(crate) fn is_restored(&self) -> bool {
         self.table.is_restored()
+    }
+
+    /// The table, for reading.
+    pub(crate) const fn table(&self) -> &KvTable {
+        &self.table
     }
 
     /// See [`KvTable::failure`].
@@ -199,6 +207,20 @@ impl LwwMap {
         header: HeaderFn<'_>,
     ) -> io::Result<()> {
         self.put(&mut self.lock_clock(), 0, entries, header)
+    }
+
+    /// Gives restored entries their rank as the timestamp. Where nodes restore different values of a key, that of the highest rank
+    /// then wins, and still loses to every change.
+    pub(crate) fn rank_restored(&self, entries: Vec<(Vec<u8>, Vec<u8>, u64)>) -> io::Result<()> {
+        let changes = entries.into_iter().map(|(key, text, rank)| Change {
+            key,
+            time: rank.min(RANK_MAX) + 1,
+            mark: tie_breaker(Some(&text)),
+            text: Some(text),
+        });
+        let changes: Vec<Change> = changes.collect();
+        let mut clock = self.lock_clock();
+        self.write(&mut clock, &changes, None, Batch::default(), None)
     }
 
     fn put<'a>(

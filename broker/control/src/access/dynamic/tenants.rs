@@ -112,12 +112,29 @@ impl TenantStore {
             let message = format!("{} has an unknown format", folder.display());
             return Err(io::Error::other(message));
         }
+        let (is_restored, mut ranked) = (store.map.is_restored(), Vec::new());
         store.map.walk(&[], &mut |key, value| {
             store.apply(&mut write_locked(&store.index), key, Some(value));
+            if is_restored && let Ok(totals) = serde_json::from_slice::<TenantTotals>(value) {
+                let sum = totals.into_iter().fold(0, u64::saturating_add);
+                ranked.push((key.to_vec(), value.to_vec(), sum));
+            }
             ControlFlow::Continue(())
         })?;
+        // The nodes of a cluster restore archives of different ages.
+        if !ranked.is_empty() {
+            store.map.rank_restored(ranked)?;
+        }
         store.map.finish_restore()?;
         Ok(store)
+    }
+
+    /// The row with the larger of each total of two rows; `None` unless both hold totals.
+    pub(crate) fn larger_totals(one: &[u8], other: &[u8]) -> Option<Vec<u8>> {
+        let read = |row: &[u8]| serde_json::from_slice::<TenantTotals>(row).ok();
+        let (one, other) = (read(one)?, read(other)?);
+        let larger: TenantTotals = core::array::from_fn(|it| one[it].max(other[it]));
+        serde_json::to_vec(&larger).ok()
     }
 
     /// The limits and counters that the shards use.

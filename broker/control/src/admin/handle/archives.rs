@@ -3,11 +3,13 @@
 use std::io::{self, Write};
 use std::sync::Arc;
 
-use broker_config::RestorePlan;
+use tracing::info;
 
 use super::BrokerHandle;
 use crate::admin::state::Shared;
-use crate::backup::{Archive, ArchiveError, PendingRestore, RestartDelay, RestorePlanner};
+use crate::backup::{
+    Archive, ArchiveError, RestartDelay, RestorePlanner, RestorePreview, RestoreRequest,
+};
 
 /// These methods do disk I/O, which runs to completion even if the caller is cancelled.
 impl BrokerHandle {
@@ -82,36 +84,46 @@ impl BrokerHandle {
             .await
     }
 
-    /// Sets how [`Self::schedule_restore`] finds out what a restore does to the settings. Only the first call counts.
+    /// Sets how [`Self::preview_restore`] learns of the configuration file. Only the first call counts.
     pub fn set_restore_planner(&self, planner: RestorePlanner) {
         _ = self.0.archives.planner.set(planner);
     }
 
-    /// Verifies an archive and, unless this is a dry run, schedules its restore for the next start. Returns what that will do to
-    /// the settings or why it can't restore them, and whether it makes this node an unconfirmed copy. A restore that
-    /// ends access control is scheduled only if it `is_confirmed`.
+    /// Verifies an archive, and finds out what its restore would return. Changes nothing.
     ///
     /// # Errors
     ///
     /// [`ArchiveError`].
-    pub async fn schedule_restore(
+    pub async fn preview_restore(
         &self,
-        restore: PendingRestore,
-        is_dry_run: bool,
-        is_confirmed: bool,
-    ) -> Result<(Result<RestorePlan, String>, bool), ArchiveError> {
+        name: String,
+        request: RestoreRequest,
+    ) -> Result<RestorePreview, ArchiveError> {
         self.with_disk(move |shared| {
-            let archives = &shared.archives;
-            let found = archives.inspect(&restore.filename)?;
-            let planner = archives.planner.get().ok_or(ArchiveError::NoStore)?;
-            let plan = planner(found.file.as_deref(), &restore);
-            let ends_protection = plan.as_ref().is_ok_and(|it| !it.ended.is_empty());
-            if !is_dry_run && (is_confirmed || !ends_protection) {
-                let scheduled = archives.schedule_restore(restore);
-                archives.schedule.watch(shared.store.as_ref());
-                scheduled?;
-            }
-            Ok((plan, found.is_foreign))
+            let dynamic = &shared.access.dynamic;
+            shared.archives.preview(&name, request, dynamic)
+        })
+        .await
+    }
+
+    /// Makes the broker restart, and restore an archive whose [preview](Self::preview_restore) the operator has accepted.
+    ///
+    /// # Errors
+    ///
+    /// [`ArchiveError`].
+    pub async fn restore(
+        &self,
+        name: String,
+        request: RestoreRequest,
+    ) -> Result<RestartDelay, ArchiveError> {
+        self.with_disk(move |shared| {
+            shared.archives.schedule_restore(&name, request)?;
+            info!(
+                code = "restore_confirmed",
+                archive = name,
+                "The broker restarts to restore an archive"
+            );
+            Ok(shared.archives.confirmation.confirm())
         })
         .await
     }
@@ -128,36 +140,12 @@ impl BrokerHandle {
         self.with_disk(|shared| {
             let cleared = store_rocks::set_unconfirmed(shared.archives.data_dir()?, false);
             cleared.map_err(|error| ArchiveError::Failed(error.to_string()))?;
+            info!(
+                code = "copy_confirmed",
+                "This copy is confirmed as the real broker, and restarts"
+            );
             Ok(Some(shared.archives.confirmation.confirm()))
         })
         .await
-    }
-
-    /// The restore that was chosen and has not run yet.
-    #[must_use]
-    pub fn pending_restore(&self) -> Option<PendingRestore> {
-        self.0.archives.schedule.pending()
-    }
-
-    /// Puts an unconfirmed restore on hold. Call it before acknowledging a change outside the store that a restore could undo.
-    pub async fn hold_restore(&self) {
-        if self
-            .pending_restore()
-            .is_some_and(|it| it.yields_to_new_data())
-        {
-            let schedule = Arc::clone(&self.0.archives.schedule);
-            // A failure is logged.
-            _ = tokio::task::spawn_blocking(move || schedule.hold()).await;
-        }
-    }
-
-    /// Cancels the scheduled restore, and returns whether there was one.
-    ///
-    /// # Errors
-    ///
-    /// [`ArchiveError`].
-    pub async fn cancel_restore(&self) -> Result<bool, ArchiveError> {
-        self.with_disk(|shared| shared.archives.cancel_restore())
-            .await
     }
 }

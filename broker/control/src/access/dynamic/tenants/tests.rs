@@ -54,6 +54,29 @@ fn replicate(from: &TenantStore, to: &TenantStore) {
     to.merge(remote).unwrap();
 }
 
+#[test]
+fn nodes_that_restore_totals_of_different_ages_agree_on_the_largest() {
+    let restored = |count: u64| {
+        let folder = tempfile::tempdir().unwrap();
+        let row = (
+            "acme/lost".to_owned(),
+            Some(format!("[{count},0,0,0,0,0,0]").into_bytes()),
+        );
+        open(&folder).write(&[row], || {}).unwrap();
+        std::fs::write(folder.path().join("RESTORED"), "").unwrap();
+        (open(&folder), folder)
+    };
+    let nodes = [5, 9, 1, 7, 3].map(restored);
+    for (from, _) in &nodes {
+        for (to, _) in &nodes {
+            if !core::ptr::eq(from, to) {
+                replicate(from, to);
+            }
+        }
+    }
+    assert_eq!(nodes.each_ref().map(|it| refusals(&usage(&it.0))), [9; 5]);
+}
+
 /// How many clients a tenant admits at once, up to nine.
 fn capacity(store: &TenantStore, name: &str) -> usize {
     let tenant = store.table().find_or_add(name).unwrap();

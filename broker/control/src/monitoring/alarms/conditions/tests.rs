@@ -58,7 +58,6 @@ fn healthy() -> Sampled {
 
 fn snapshot() -> Snapshot {
     Snapshot {
-        restore: None,
         unconfirmed: None,
         usage: Vec::new(),
         queued_for_bridges: 0,

@@ -1,0 +1,317 @@
+//! The restore of an archive into a data directory, for the command line and for a starting broker alike.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, Seek as _};
+use std::path::{Path, PathBuf};
+
+use broker_config::{
+    ArchivedAccess, CHANGES_FILE, Change, Changes, FileSnapshot, PROTECTION_FILE, RestoreMode,
+    RestorePlan, Scope, access_files,
+};
+use broker_consensus::{Entry, Values, edit_backup};
+use store_archive::Item;
+use store_rocks::{
+    CLUSTER_STATE, Existing, ImportError, Imported, Inspection, KvTable, Options, RestoredState,
+    is_unconfirmed, set_unconfirmed,
+};
+
+use super::archives::{HISTORY_FILE, INSTALLATION_FILE};
+use super::preview::{EntryCounts, RestorePreview, RestoreReason, RestoreRequest};
+use super::selection::{Selection, TENANTS, Tables, open_tables};
+use crate::files::write_private;
+
+/// One of these is in the data directory of every broker that has run.
+const SIGNS_OF_USE: [&str; 3] = ["secret", "store/records", CHANGES_FILE];
+
+/// Size of the cache with which the totals of tenants are written.
+const CACHE_BYTES: usize = 1 << 20;
+
+/// Finds what would keep the broker from starting with these run-time settings.
+type SettingsCheck = Box<dyn Fn(&Changes) -> Result<(), String>>;
+
+/// The node that an archive is restored on. Its methods block.
+pub struct RestoreTarget {
+    /// Its data directory, which may not exist yet.
+    pub data_dir: PathBuf,
+    /// Its configuration file, if that is known.
+    pub file: Option<FileSnapshot>,
+    /// The environment variables.
+    pub environment: Vec<(String, String)>,
+    /// Whether it belongs to a cluster.
+    pub is_member: bool,
+    /// Says why the broker would not start with these run-time settings.
+    pub check: SettingsCheck,
+}
+
+/// What a restore has done.
+#[derive(Debug)]
+pub struct Restored {
+    /// The records.
+    pub imported: Imported,
+    /// The files and tables.
+    pub state: RestoredState,
+    /// The run-time settings before it.
+    pub former: Changes,
+}
+
+/// Why a restore has failed. Nothing has changed, except after [`ImportError::State`].
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    /// The archive is damaged, or the store can't take it.
+    #[error(transparent)]
+    Import(#[from] ImportError),
+    /// A file or table can't be read.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The result would not be what the operator wants.
+    #[error("nothing is restored: {0}")]
+    Refused(String),
+}
+
+impl RestoreTarget {
+    /// Verifies an archive, and finds out what its restore would do to the stopped broker. Changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError`].
+    pub fn preview(
+        &self,
+        archive: &File,
+        request: RestoreRequest,
+    ) -> Result<RestorePreview, RestoreError> {
+        let tables = open_tables(&self.data_dir)?;
+        let tables = Tables(tables.each_ref().map(Option::as_ref));
+        self.preview_with(archive, request, &tables)
+    }
+
+    /// Like [`Self::preview`], with the tables of a broker that may be running.
+    pub(super) fn preview_with(
+        &self,
+        archive: &File,
+        request: RestoreRequest,
+        tables: &Tables<'_>,
+    ) -> Result<RestorePreview, RestoreError> {
+        store_rocks::verify(&mut from_start(archive)?)?;
+        let (found, present) = (self.inspect(archive, &mut |_| {})?, self.settings());
+        let reason = self.reason(request, found.is_foreign, present.as_ref())?;
+        let mode = self.mode(request, reason, found.is_foreign);
+        let restores_access = mode.access != ArchivedAccess::Ignore;
+        let (mut settings, settings_error) = match self.plan(&found, present.as_ref(), mode) {
+            Ok(plan) => (plan, None),
+            // The broker goes on with the settings that it has.
+            Err(why) if reason == RestoreReason::Mistake => {
+                let mut plan = RestorePlan::default();
+                plan.changes
+                    .0
+                    .extend(present.iter().flat_map(|it| it.0.clone()));
+                (plan, Some(why))
+            }
+            Err(why) => return Err(RestoreError::Refused(why)),
+        };
+        if !settings.unusable.is_empty() {
+            let unknown = self.file.is_none();
+            let remedy = if unknown { ", and pass `--config`" } else { "" };
+            return Err(RestoreError::Refused(settings.unusable.join("\n") + remedy));
+        }
+        if !settings.ended.is_empty()
+            && let count @ 1.. = tables.user_count()?
+        {
+            settings.ended.push(format!("stored users: {count}"));
+        }
+
+        let selection = Selection::new(tables, restores_access)?;
+        let (mut seen, mut counted) = (selection.clone(), Ok(()));
+        let mut counts = [EntryCounts::default(); 3];
+        self.inspect(archive, &mut |item| {
+            if seen.takes(item) && counted.is_ok() {
+                counted = tables.count(item, restores_access, &mut counts);
+            }
+        })?;
+        counted?;
+        let [users, bans, acl_rules] = counts;
+        let is_copy = found.is_foreign || is_unconfirmed(&self.data_dir);
+        Ok(RestorePreview {
+            reason,
+            is_empty: present.is_none(),
+            is_copy: is_copy && reason != RestoreReason::LostDisk,
+            settings,
+            settings_error,
+            users,
+            acl_rules,
+            bans,
+            tenants_changed: seen.tenants_changed,
+            sessions_left_out: seen.left_out.len(),
+            access: mode.access,
+            selection,
+        })
+    }
+
+    /// Does what the `preview` of this archive has shown, including the end of protection. It is safe to repeat.
+    ///
+    /// # Errors
+    ///
+    /// [`RestoreError`].
+    pub fn restore(
+        &self,
+        archive: &File,
+        preview: &RestorePreview,
+    ) -> Result<Restored, RestoreError> {
+        let (data_dir, former) = (&self.data_dir, self.settings().unwrap_or_default());
+        let (entries, kept) = if preview.restores_access() {
+            (Existing::Replace, Vec::new())
+        } else {
+            let (file, environment) = (self.file.as_ref(), self.environment.clone());
+            let files = access_files(data_dir, file, &former, environment);
+            (Existing::Keep, files)
+        };
+        let mut withheld: Vec<&str> = kept.iter().map(String::as_str).collect();
+        withheld.push(CHANGES_FILE);
+        withheld.extend(data_dir.join(CHANGES_FILE).exists().then_some(HISTORY_FILE));
+        let is_mistake = preview.reason == RestoreReason::Mistake;
+        withheld.extend(is_mistake.then_some(INSTALLATION_FILE));
+        let mut selection = preview.selection.clone();
+        let (imported, mut state) = store_rocks::restore(
+            data_dir,
+            Options::default(),
+            &mut from_start(archive)?,
+            Existing::Replace,
+            entries,
+            &withheld,
+            &mut |item| selection.takes(item),
+        )?;
+        // Before the settings, because a repeated restore would not see what they have ended.
+        let protection = data_dir.join(PROTECTION_FILE);
+        if !preview.settings.ended.is_empty() && protection.exists() {
+            fs::remove_file(protection).map_err(ImportError::State)?;
+        }
+        let changes = &preview.settings.changes;
+        if *changes != former {
+            let written =
+                write_private(&data_dir.join(CHANGES_FILE), changes.to_string().as_bytes());
+            written.map_err(ImportError::State)?;
+            state.restored.push(CHANGES_FILE.to_owned());
+        }
+        let finished = self.finish(preview, &selection);
+        finished.map_err(ImportError::State)?;
+        Ok(Restored {
+            imported,
+            state,
+            former,
+        })
+    }
+
+    /// Adapts what the store has restored to this node.
+    fn finish(&self, preview: &RestorePreview, selection: &Selection) -> io::Result<()> {
+        let data_dir = &self.data_dir;
+        if !selection.raised_totals.is_empty() {
+            let table = KvTable::open(&data_dir.join(TENANTS), CACHE_BYTES);
+            let rows = selection.raised_totals.iter();
+            let rows = rows.map(|(key, totals)| (key.as_slice(), Some(totals.as_slice())));
+            let written = table.and_then(|it| it.change(rows));
+            written.map_err(io::Error::other)?;
+        }
+        edit_backup(data_dir, CLUSTER_STATE, |it| self.remove_node_values(it))?;
+        set_unconfirmed(data_dir, preview.is_copy)
+    }
+
+    /// Removes other nodes' values from the configuration that a restored cluster is founded with.
+    fn remove_node_values(&self, values: &mut Values) {
+        let change = |(key, Entry { value, by, at })| {
+            let scope = Scope::default();
+            let change = Change {
+                value,
+                by,
+                at,
+                scope,
+            };
+            (key, change)
+        };
+        let mut changes = Changes(values.clone().into_iter().map(change).collect());
+        changes.remove_node_values(self.file.as_ref().unwrap_or(&FileSnapshot::default()));
+        let entry = |(key, Change { value, by, at, .. })| (key, Entry { value, by, at });
+        *values = changes.0.into_iter().map(entry).collect();
+    }
+
+    fn inspect(
+        &self,
+        archive: &File,
+        visit: &mut dyn FnMut(&Item<'_>),
+    ) -> Result<Inspection, RestoreError> {
+        let mut archive = from_start(archive)?;
+        let found = store_rocks::inspect(&self.data_dir, &mut archive, CHANGES_FILE, visit);
+        Ok(found?)
+    }
+
+    /// The run-time settings, of which damaged ones count as none. `None` for an empty data directory.
+    fn settings(&self) -> Option<Changes> {
+        let data_dir: &Path = &self.data_dir;
+        let is_used = SIGNS_OF_USE.iter().any(|it| data_dir.join(it).exists());
+        is_used.then(|| Changes::read(data_dir).ok().flatten().unwrap_or_default())
+    }
+
+    /// The reason of a request, unless it contradicts the data directory.
+    fn reason(
+        &self,
+        request: RestoreRequest,
+        is_foreign: bool,
+        present: Option<&Changes>,
+    ) -> Result<RestoreReason, RestoreError> {
+        use RestoreReason::{Drill, LostSite, Mistake};
+        let refusal = match request.reason {
+            None if is_foreign && present.is_none_or(|it| it.0.is_empty()) => return Ok(LostSite),
+            None => return Ok(Mistake),
+            Some(Mistake) if present.is_none() => {
+                "the data directory is empty, so the reason is a lost disk, a drill or a lost site"
+            }
+            Some(Drill | LostSite) if !is_foreign && !is_unconfirmed(&self.data_dir) => {
+                "this is the broker that has made the archive; a drill or a standby needs another data directory"
+            }
+            Some(reason) => return Ok(reason),
+        };
+        Err(RestoreError::Refused(refusal.to_owned()))
+    }
+
+    fn mode(
+        &self,
+        request: RestoreRequest,
+        reason: RestoreReason,
+        is_foreign: bool,
+    ) -> RestoreMode {
+        let (access, is_same_node) = match reason {
+            RestoreReason::Mistake => (ArchivedAccess::Ignore, !is_foreign),
+            RestoreReason::LostDisk => (ArchivedAccess::Merge, true),
+            RestoreReason::Drill | RestoreReason::LostSite => (ArchivedAccess::Merge, false),
+        };
+        RestoreMode {
+            access: if request.include_access {
+                ArchivedAccess::Replace
+            } else {
+                access
+            },
+            is_member: self.is_member,
+            is_same_node,
+        }
+    }
+
+    /// The settings after the restore, or why the broker could not use them.
+    fn plan(
+        &self,
+        found: &Inspection,
+        present: Option<&Changes>,
+        mode: RestoreMode,
+    ) -> Result<RestorePlan, String> {
+        let archived = Changes::parse(found.file.as_deref().unwrap_or(b"{}"));
+        let archived = archived.ok_or("the archive's `changes.json` is damaged")?;
+        let (file, environment) = (self.file.as_ref(), self.environment.clone());
+        let plan = RestorePlan::new(file, present, &archived, mode, environment);
+        if present != Some(&plan.changes) {
+            (self.check)(&plan.changes)?;
+        }
+        Ok(plan)
+    }
+}
+
+fn from_start(mut archive: &File) -> io::Result<BufReader<&File>> {
+    archive.rewind()?;
+    Ok(BufReader::with_capacity(1 << 20, archive))
+}
