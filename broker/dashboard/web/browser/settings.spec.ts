@@ -80,23 +80,23 @@ test("an overridden ACL of the file shows on every page, and the override can be
   expect(broker.command("config", "get", "authorization.no_match")).toBe("allow");
 });
 
-test("a pending restore shows on every page, is held by newer data, and can be confirmed or cancelled", async ({
-  page,
-  broker,
-}) => {
-  const { filename } = await broker.api("POST", "/data/export");
+test("a restore shows what stays deleted, and offers to bring it back", async ({ page, broker }) => {
+  await broker.api("POST", "/banned", { as: "clientid", who: "mallory" });
+  await broker.api("POST", "/data/export");
+  await broker.api("DELETE", "/banned/clientid/mallory");
   await open(page, broker, "/backups");
   await button(page, "Restore").click();
-  await answer(page, "Restore", "Everything else stays.");
-  await expect(page.getByText("unless newer data arrives first")).toBeVisible();
-  await (await broker.connect()).publishAsync("t", "newer", { qos: 1, retain: true });
-  await page.goto(`${broker.url}/clients`);
-  await page.getByRole("link", { name: `${filename} is on hold` }).click();
-  await button(page, "Confirm restore").click();
-  await answer(page, "Restore", "may be lost");
-  await expect(page.getByText(`${filename}, even over newer data`)).toBeVisible();
-  await button(page, "Cancel restore").click();
-  await expect(page.getByRole("link", { name: filename })).toHaveCount(0);
+  await button(page, "Preview").click();
+  await answer(page, "Restart and restore", "Stays deleted: Bans (1)", "Cancel");
+  await page.getByText("Also undo changes of access control").click();
+  await button(page, "Preview").click();
+  await answer(page, "Restart and restore", "Restored: Bans (1)");
+  // The page's requests would fail during the restart.
+  await expect(page.getByText("The node restarts")).toBeVisible();
+  await page.goto("about:blank");
+  await expect(async () => {
+    expect((await broker.api("GET", "/banned")).data).toMatchObject([{ who: "mallory" }]);
+  }).toPass();
 });
 
 test("an enumeration is chosen from a list, and Undo restores the previous value", async ({ page, broker }) => {

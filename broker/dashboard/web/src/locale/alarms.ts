@@ -94,7 +94,6 @@ const texts = (args: Alarm["args"]): Record<Exclude<Schemas["AlarmCode"], "other
     t("Unconfirmed copy"),
     t("Outside systems are on hold. If this copy replaces the original broker, run skein data confirm."),
   ],
-  restore_pending: [t("Restore pending"), t("Confirm or cancel it in Backups on that node.")],
   config_not_applied: [t("Configuration not applied"), args.reason],
   stream_conflict: [t("Declaration not in force"), t("An immutable field differs from the stored one.")],
   stream_deletion_pending: [t("Deletion pending"), t("A configuration change deletes messages within 24 hours.")],
