@@ -600,7 +600,8 @@ mod tests {
             ("authorization.sources", "[{type = http}]"),
         ]);
         let plan = plan("{}", &present, &archived, MERGE);
-        assert_eq!((plan.changes, plan.kept.len()), (present, 6));
+        assert_eq!((plan.changes, plan.kept.len()), (present, 5));
+        assert_eq!(plan.left_out, ["cluster.tls.required"]);
     }
 
     #[test]
