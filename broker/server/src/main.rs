@@ -36,6 +36,7 @@ mod start_check;
 mod startup_log;
 mod telemetry;
 mod transports;
+mod warnings;
 
 use std::io::{self, IsTerminal as _, Write as _};
 
@@ -95,6 +96,7 @@ fn command(command: Command) -> anyhow::Result<Outcome> {
         Command::Run(arguments) => {
             drop(stdout);
             broker_formats::pin_worker_executable();
+            broker_formats::limit_worker_memory(broker_control::memory_left);
             return run::run(&arguments);
         }
         Command::Acl(command) => {
