@@ -94,7 +94,6 @@ enum AlarmCode {
     PublishesDenied,
     PublishesFailing,
     QueueFull,
-    RestorePending,
     RingFull,
     RuleFailing,
     ShardOverloaded,
