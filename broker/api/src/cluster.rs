@@ -15,7 +15,7 @@ mod pages;
 mod routing;
 mod streams;
 
-use core::cell::RefCell;
+use core::cell::{Cell, RefCell};
 
 use axum::RequestExt as _;
 use axum::body::{Body, to_bytes};
@@ -45,6 +45,9 @@ use crate::request::{IMPORT_BYTES_MAX, Problem, unescape};
 /// The header that lists the nodes that failed, as JSON.
 const FAILED_NODES: &str = "skein-failed-nodes";
 
+/// The header that marks a change which is not in force on a node that is up.
+const PARTIAL: &str = "skein-partial";
+
 tokio::task_local! {
     static REQUEST_STATE: RequestState;
 }
@@ -53,6 +56,7 @@ tokio::task_local! {
 struct RequestState {
     is_node_only: bool,
     failed_nodes: RefCell<Vec<NodeFailure>>,
+    is_partial: Cell<bool>,
 }
 
 /// Whether the request that is being handled was sent to this node with `node=`.
@@ -65,6 +69,11 @@ pub(crate) fn is_node_only() -> bool {
 /// Adds failed nodes to the response to the current request.
 pub(crate) fn report(failed_nodes: impl IntoIterator<Item = NodeFailure>) {
     _ = REQUEST_STATE.try_with(|state| state.failed_nodes.borrow_mut().extend(failed_nodes));
+}
+
+/// Marks the response to the current request: its change is not in force on a node that is up.
+pub(crate) fn report_partial() {
+    _ = REQUEST_STATE.try_with(|state| state.is_partial.set(true));
 }
 
 /// Documents the parameter `node` on an `OpenAPI` operation that needs authentication.
@@ -99,9 +108,10 @@ pub(crate) async fn fan_out(broker: BrokerHandle, mut request: Request, next: Ne
     let state = RequestState {
         is_node_only: is_from_node || node.is_some(),
         failed_nodes: RefCell::default(),
+        is_partial: Cell::default(),
     };
     let handled = async {
-        let response = if is_from_node {
+        let mut response = if is_from_node {
             answer_node(&broker, request, next).await
         } else {
             *request.uri_mut() = query.to_uri(request.uri().path());
@@ -109,6 +119,10 @@ pub(crate) async fn fan_out(broker: BrokerHandle, mut request: Request, next: Ne
                 .await
                 .into_response()
         };
+        if REQUEST_STATE.with(|state| state.is_partial.get()) {
+            let mark = HeaderValue::from_static("true");
+            response.headers_mut().insert(PARTIAL, mark);
+        }
         add_failed_nodes(
             response,
             REQUEST_STATE.with(|state| state.failed_nodes.take()),

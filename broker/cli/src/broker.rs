@@ -95,6 +95,10 @@ impl From<io::Error> for CliError {
 pub(crate) fn outcome(done: Result<(), CliError>, errors: &mut dyn Write) -> io::Result<Outcome> {
     failed_nodes::warn(errors)?;
     let (outcome, why) = match done {
+        Ok(()) if failed_nodes::is_partial() => (
+            Outcome::Refused,
+            "the values are not in force on every node that is up".to_owned(),
+        ),
         Ok(()) => return Ok(Outcome::Done),
         Err(CliError::Output(error)) => return Err(error),
         Err(CliError::Refused(why)) => (Outcome::Refused, why),
@@ -180,7 +184,7 @@ impl Broker {
         &self.address
     }
 
-    /// If `is_confirmed`, its changes may end authentication or the ACL.
+    /// If `is_confirmed`, its changes may end protection or delete messages.
     pub(crate) fn confirmed(mut self, is_confirmed: bool) -> Self {
         if is_confirmed {
             self.headers.push((CONFIRM, OPEN_ACCESS.to_owned()));

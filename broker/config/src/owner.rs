@@ -214,7 +214,7 @@ mod tests {
             ("listeners.tcp.new.bind", "3"),
             ("mqtt", "{max_inflight = 7}"),
         ];
-        let changed = [
+        let mixed = [
             ("api", "{bind = 1, enable = true}"),
             ("gateway.stomp", "{listeners.tcp.a.bind = 4}"),
             ("listeners.tcp.a.bind", "2"),
@@ -225,7 +225,7 @@ mod tests {
             ("gateway.stomp", r#"{"listeners":{"tcp":{"a":{}}}}"#),
         ];
         let own = "listeners.tcp.a.bind = 5, gateway.stomp.listeners.tcp.a.bind = 6";
-        let mut changes = Changes(kept.into_iter().chain(changed).map(change).collect());
+        let mut changes = Changes(kept.into_iter().chain(mixed).map(change).collect());
         let removed = changes.remove_node_values(&FileSnapshot::parse(own).unwrap());
         assert_eq!(
             removed.join(" "),

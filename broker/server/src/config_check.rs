@@ -12,7 +12,7 @@ use broker_config::value::ListenAddress;
 use broker_integration::Integration;
 
 use crate::api_keys::ApiKeys;
-use crate::{access, cluster, cores, listeners, logging, telemetry, transports};
+use crate::{access, cluster, cores, listeners, logging, telemetry, transports, warnings};
 
 /// The folder for sockets that systemd creates each time it starts the service.
 const RUNTIME_FOLDER: &str = "/run/skein";
@@ -48,7 +48,7 @@ pub(crate) fn problems(config: &Config) -> StartProblems {
         api.map_or(Ok(()), |address| check_local("api.bind", address)),
         ApiKeys::new(config, [0; 32]).map(drop),
         Integration::new(config, 1, [])
-            .map(drop)
+            .map(|integration| found.warnings.extend(integration.warnings()))
             .map_err(anyhow::Error::msg),
     ];
     let sockets = config.listening().map(|listener| {
@@ -69,10 +69,7 @@ pub(crate) fn problems(config: &Config) -> StartProblems {
             found.errors.push(error);
         }
     }
-    if config.tenants.is_unknowingly_shared() {
-        let warning = "`tenants.isolate` is not set: a client of one tenant can take over the session of another";
-        found.warnings.push(warning.to_owned());
-    }
+    found.warnings.extend(warnings::of_settings(config));
     // A node starts without its seeds, and keeps watching the file.
     let seeds = &config.cluster.seeds_file;
     if !seeds.is_empty()
@@ -97,7 +94,7 @@ fn check_creatable(folder: &Path) -> std::io::Result<()> {
 }
 
 /// Checks that the address belongs to this machine.
-fn check_local(key: &str, address: SocketAddr) -> anyhow::Result<()> {
+pub(crate) fn check_local(key: &str, address: SocketAddr) -> anyhow::Result<()> {
     let mut any_port = address;
     any_port.set_port(0);
     let bound = UdpSocket::bind(any_port).map(drop);

@@ -20,7 +20,7 @@ use core::time::Duration;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, bail};
 use broker_access::PolicyDiff;
 use broker_api::{Accounts, Keys};
 use broker_config::{
@@ -318,6 +318,13 @@ impl Reload {
         let loaded = tokio::task::spawn_blocking(load).await?;
         let loaded = loaded.map_err(|error| anyhow!("{error}"))?;
         self.check_feature_level(&loaded.config)?;
+        // A truncated file would otherwise move the listeners now, and lose the data at the next start.
+        let own_keys = changes::omitted_node_keys(&self.started, &loaded.values);
+        if let Some(keys) = own_keys {
+            bail!(
+                "the file no longer has {keys}; put that back, or write the default if it is intended"
+            );
+        }
         let last = &self.protection.last;
         let written_out = last.check_written_out(&loaded.config, &loaded.values);
         written_out.map_err(anyhow::Error::msg)?;

@@ -89,7 +89,7 @@ fn run_loaded(
     let (tap, _export_guard) = telemetry::log_tap(config)?.unzip();
     let (log_levels, _file_guard) = logging::start(&config.log, data_dir, tap)?;
     // A restored archive may contain settings, so load the configuration again.
-    let restored = crate::restore::restore(file, config)
+    let restored = crate::restore::restore(file, loaded)?
         .then(load)
         .transpose()?;
     if let Some(restored) = &restored {
@@ -102,6 +102,10 @@ fn run_loaded(
         }
     }
     let loaded = restored.as_ref().unwrap_or(loaded);
+    let kept = loaded.check_protection_kept();
+    kept.map_err(|why| {
+        anyhow!("the broker had protection that its configuration now lacks\n{why}")
+    })?;
     // The main thread keeps its full affinity set, which `available_cores` reads.
     let ended = std::thread::scope(|scope| {
         let control = Builder::new().name("control".to_owned());
@@ -193,7 +197,7 @@ async fn serve(
     let ports = membership.zip(shards.take_cluster());
     let api = (&api_keys, certificates.api(), &integration);
     let started = start_control(config, node, log_levels, hooks, api, &mut shards);
-    let started = join_cluster(config, started.await, ports).await;
+    let started = join_cluster(loaded, started.await, ports).await;
     let mut ended = tokio::task::spawn_blocking(move || shards.join());
     let control = match started {
         Ok(control) => control,
@@ -216,7 +220,11 @@ async fn serve(
         }
         () = control.until_confirmed() => {
             let end = Shutdown { stop: &stop, grace: config.shutdown.grace_period.0, ended: &mut ended, signals: &mut signals };
-            end.after_confirmation(&control, &integration).await
+            end.restart(&control, &integration, "the confirmed copy or restore takes effect at the next start").await
+        }
+        () = control.until_restart_due() => {
+            let end = Shutdown { stop: &stop, grace: config.shutdown.grace_period.0, ended: &mut ended, signals: &mut signals };
+            end.restart(&control, &integration, "the cluster's settings take effect at the next start").await
         }
         cause = control.until_disk_failed() => {
             let end = Shutdown { stop: &stop, grace: Duration::ZERO, ended: &mut ended, signals: &mut signals };
@@ -229,16 +237,15 @@ async fn serve(
     }
 }
 
-/// Tells the control plane of the configuration, and starts the API and the integration.
+/// Starts the API and the integration.
 async fn serve_api(
     loaded: &Loaded,
     file: Option<&Path>,
     control: &Control,
     integration: &Integration,
 ) {
-    control.set_config(loaded.values.clone());
     control.set_overrides(loaded.overrides.clone());
-    let planner = crate::restore::planner(file, &loaded.config);
+    let planner = crate::restore::planner(file, loaded);
     control.broker().set_restore_planner(planner);
     // Requests run on this thread, so the integration gets the broker's handle before the first one.
     control.serve_api();
@@ -290,7 +297,9 @@ fn open_database(
     let mut dynamic = opened.context("`node.data_dir`")?;
     if let Some(membership) = membership {
         dynamic.secret = membership.secret();
-        dynamic.gate = membership.gate(config);
+        dynamic.gate = membership
+            .gate(config, &dynamic)
+            .context("`node.data_dir`")?;
     }
     access::bootstrap_users(config, &dynamic.users)?;
     Ok(dynamic)
@@ -407,6 +416,7 @@ async fn start_control(
     telemetry::start(config, &control, false)?;
     startup_log::listeners(&node.listeners, config);
     startup_log::tenants(config);
+    startup_log::acl(config);
     if let Some(address) = control.api {
         api_keys.write(&format!("{scheme}://{address}"))?;
         info!(code = "control_open", %address, port = address.port(), "API listener is open");
@@ -433,13 +443,14 @@ pub(crate) const fn alarm_limits(config: &AlarmsConfig) -> AlarmLimits {
     }
 }
 
-/// Joins the cluster, if one is configured.
+/// Tells the control plane of the configuration, and joins the cluster if one is configured.
 async fn join_cluster(
-    config: &Config,
+    Loaded { config, values, .. }: &Loaded,
     control: anyhow::Result<Control>,
     ports: Option<(Membership, ClusterPorts)>,
 ) -> anyhow::Result<Control> {
     let control = control?;
+    control.set_config(Arc::new(config.clone()), values.clone());
     if let Some((membership, ports)) = ports {
         membership.start(config, ports, &control).await?;
     }

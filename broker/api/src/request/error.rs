@@ -57,7 +57,7 @@ catalogue! {
     BadRequest = "BAD_REQUEST", BAD_REQUEST;
     /// The client has no session
     ClientidNotFound = "CLIENTID_NOT_FOUND", NOT_FOUND;
-    /// The change would end authentication or the ACL; repeat it with the header `Skein-Confirm: open-access`
+    /// The change would end protection or delete messages; repeat it with the header `Skein-Confirm: open-access`
     ConfirmationRequired = "CONFIRMATION_REQUIRED", CONFLICT;
     /// The body is larger than `api.max_request_size`, or a limit on the number of resources is reached
     ExceedLimit = "EXCEED_LIMIT", PAYLOAD_TOO_LARGE;

@@ -6,7 +6,7 @@ use shard_engine::Discard;
 pub(super) const ALARMS: &[(&str, &str)] = &[
     (
         "access_config_overridden",
-        "A run-time change [overrides](operating.md#configuration-changes) the file's authentication or ACL.",
+        "A run-time change [overrides](configuring.md) the file's authentication or ACL.",
     ),
     (
         "action:<id>",
@@ -35,7 +35,7 @@ pub(super) const ALARMS: &[(&str, &str)] = &[
     ),
     (
         "config_not_applied",
-        "This node cannot apply the [cluster's configuration](cluster-reference.md#configuration-precedence); the message says why.",
+        "This node cannot apply the [cluster's configuration](cluster-reference.md#shared-configuration); the message says why.",
     ),
     (
         "config_not_shared",
@@ -51,7 +51,7 @@ pub(super) const ALARMS: &[(&str, &str)] = &[
     ),
     (
         "copy_unconfirmed",
-        "The broker is a [restored copy](backup.md#test-a-backup), and connects to no outside system. If it replaces the original, run `skein data confirm`.",
+        "The broker is a [restored copy](restore.md#test-a-backup), and connects to no outside system. If it replaces the original, run `skein data confirm`.",
     ),
     (
         "crl_expires/<listener>",
@@ -120,7 +120,7 @@ pub(super) const ALARMS: &[(&str, &str)] = &[
     ),
     (
         "node_not_ready/<cause>",
-        "The node is [out of service](cluster.md#unhealthy-nodes). Check its disk for `store_failed`, `store_stalled` and `map_stalled`, its network for `cut_off`, both for `commits_stalled`, and its clock for `wrong_clock`. For `no_majority` and `partitions_unavailable`, bring the other nodes back, or [recover](cluster-management.md#recover-from-lost-core-nodes) if they are lost.",
+        "The node is [out of service](cluster.md#unhealthy-nodes). Check its disk for `store_failed`, `store_stalled` and `map_stalled`, its network for `cut_off`, both for `commits_stalled`, and its clock for `wrong_clock`. For `no_majority` and `partitions_unavailable`, bring the other nodes back, or [recover](cluster-reference.md#recover-from-lost-core-nodes) if they are lost.",
     ),
     (
         "partitions_unavailable",
@@ -145,10 +145,6 @@ pub(super) const ALARMS: &[(&str, &str)] = &[
     (
         "queue_full",
         "A subscriber cannot keep up. Check `mqueue_len` in `skein clients list --json`.",
-    ),
-    (
-        "restore_pending",
-        "A [restore](backup.md#restore-an-archive) waits for a start or for confirmation.",
     ),
     (
         "ring_full",
@@ -265,9 +261,7 @@ pub(super) const fn of_discard(reason: Discard) -> &'static str {
         Discard::Undeclared => {
             "A stream, queue, action or rule has been missing from it for 24 hours."
         }
-        Discard::Restored => {
-            "A session had queued messages that the [archive](backup.md#restore-an-archive) lacks."
-        }
+        Discard::Restored => "A session had queued messages that the [archive](restore.md) lacks.",
         Discard::TooLarge | Discard::Undecodable | Discard::Purged | Discard::Deleted => "",
     }
 }

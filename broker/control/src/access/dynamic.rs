@@ -130,6 +130,12 @@ impl DynamicAccess {
         [0, 1, 2].map(|kind| maps.get(kind).map_or(0, |it| it.positions().borrow().1))
     }
 
+    /// Whether it has never had a user, a ban or an ACL rule.
+    #[must_use]
+    pub fn is_unused(&self) -> bool {
+        self.record_counts() == [0; 3]
+    }
+
     /// Merges another node's changes into the map with index `kind`. Returns whether the shards need a new policy.
     pub(crate) fn merge(&self, kind: usize, remote: RemoteChanges) -> io::Result<bool> {
         match (kind, &self.tenants) {

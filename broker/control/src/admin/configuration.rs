@@ -50,7 +50,7 @@ pub struct Changed {
     pub failed_nodes: Vec<NodeFailure>,
     /// Whether one of those nodes is up. The others take the change when they return.
     pub is_partial: bool,
-    /// The keys whose values wait for a restart, each with the names of the nodes. Another node names only those of earlier changes.
+    /// The keys whose values wait for a restart, each with the names of the nodes.
     pub needs_restart: BTreeMap<String, Vec<String>>,
     /// The keys that get another value on the other nodes, by the node's name.
     pub differing: BTreeMap<String, Vec<String>>,
@@ -359,7 +359,7 @@ async fn prepare(
     if !change.is_confirmed && !change.is_dry_run {
         risks.check_none().map_err(ChangeError::Refused)?;
     }
-    for line in risks.lines() {
+    for line in risks.warnings(change.is_dry_run) {
         message.push_str("\nwarning: ");
         message.push_str(&line);
     }

@@ -14,12 +14,14 @@ pub struct Risks {
     pub clients: Option<u64>,
     /// One line for each holder of acknowledged messages that loses some.
     pub discards: Vec<String>,
+    /// The actions and rules that are deleted at once, even if they have no messages on this node.
+    #[serde(skip)]
+    pub deleted: Vec<String>,
 }
 
 impl Risks {
     /// One line for each risk.
-    #[must_use]
-    pub fn lines(&self) -> Vec<String> {
+    fn lines(&self) -> Vec<String> {
         let clients = self.clients.map(|it| format!("connected clients: {it}"));
         let ended = self.ended.iter().cloned().chain(clients);
         ended.chain(self.discards.iter().cloned()).collect()
@@ -39,8 +41,28 @@ impl Risks {
         }
     }
 
+    /// The lines for a report. That of a dry run also says that the change will need confirmation.
+    #[must_use]
+    pub fn warnings(&self, is_dry_run: bool) -> Vec<String> {
+        let mut lines = self.lines();
+        if is_dry_run && !lines.is_empty() {
+            lines.push("this change needs confirmation".to_owned());
+        }
+        lines
+    }
+
+    /// Adds a node that has not told its risks.
+    pub(crate) fn add_unknown(&mut self, node: &str) {
+        if !self.deleted.is_empty() {
+            let deleted = self.deleted.join(", ");
+            let line = format!("node {node} has not answered, and may have messages of {deleted}");
+            self.discards.push(line);
+        }
+    }
+
     /// Adds the risks on `node`.
     pub(crate) fn add(&mut self, node: &str, other: Self) {
+        self.deleted.extend(other.deleted);
         for line in other.ended {
             if !self.ended.contains(&line) {
                 self.ended.push(line);
@@ -65,6 +87,7 @@ mod tests {
             ended: vec!["the ACL ends".to_owned()],
             clients: Some(2),
             discards: vec!["3 messages".to_owned()],
+            deleted: Vec::new(),
         };
         let mut all = Risks::default();
         all.add("a", Risks::default());

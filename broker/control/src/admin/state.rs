@@ -264,6 +264,9 @@ impl Shared {
             return Some(obstacle);
         }
         self.cluster.get()?.awaits_database(&dynamic.gate).then(|| {
+            if !dynamic.gate.is_closed() {
+                return "Other nodes have taken over this node's partitions, and none of them has answered. Start them.".to_owned();
+            }
             let [users, bans, rules] = dynamic.record_counts();
             format!(
                 "The node is waiting for the cluster's access data. Copied so far: {users} users, {rules} ACL rule lists, {bans} bans."

@@ -9,7 +9,6 @@ mod security;
 mod view;
 
 use core::net::SocketAddr;
-use core::sync::atomic::AtomicBool;
 use shard_replication::PartitionMap;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -50,8 +49,6 @@ pub(super) struct Nodes {
     detached: watch::Sender<bool>,
     /// The other nodes that are up or expected back.
     known_peers: watch::Sender<Vec<KnownPeer>>,
-    /// Whether the seeds are resolved, and name no other node.
-    pub(super) is_only_seed: AtomicBool,
     /// Why this node cannot serve persistent clients, if so.
     pub(super) unready: watch::Sender<Option<super::Unready>>,
     /// When a shard last found that its log lacks committed entries.
@@ -121,7 +118,6 @@ impl Nodes {
             removals: watch::Sender::default(),
             detached: watch::Sender::default(),
             known_peers: watch::Sender::default(),
-            is_only_seed: AtomicBool::new(false),
             unready: watch::Sender::new(Some(super::Unready::Starting)),
             rolled_back_at: watch::Sender::new(None),
             report_now: Notify::new(),

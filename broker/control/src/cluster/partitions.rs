@@ -15,7 +15,7 @@ use tokio::time::timeout_at;
 use tracing::error;
 
 use self::follower::MapFollower;
-use super::first_copy::{awaits_database, may_found};
+use super::first_copy::{awaits_member, is_connected};
 use super::imports::Imports;
 use super::nodes::Nodes;
 use super::rpc::Rpc;
@@ -30,7 +30,6 @@ pub(super) struct Partitions {
     proposals: Receiver<Command>,
     store: StoreHandle,
     failover_timeout: Duration,
-    waits_for_seeds: bool,
 }
 
 impl Partitions {
@@ -56,7 +55,6 @@ impl Partitions {
             proposals,
             store,
             failover_timeout: mode.failover_timeout,
-            waits_for_seeds: start.waits_for_seeds,
         }))
     }
 
@@ -86,11 +84,7 @@ impl Partitions {
     async fn report(self, nodes: Arc<Nodes>, consensus: Consensus, gate: JoinGate) {
         let (own, mut is_first_map) = (nodes.own.node, true);
         loop {
-            let (follows, mut registration) = self.follower.state();
-            if gate.is_stuck() {
-                // As a leader, it would refuse the persistent clients of all nodes.
-                registration.weight = 0;
-            }
+            let (follows, registration) = self.follower.state();
             let current = consensus
                 .applied()
                 .and_then(|it| it.state.partitions.clone());
@@ -114,7 +108,7 @@ impl Partitions {
             }
             let report = Report {
                 follows,
-                may_create: !gate.is_closed() && may_found(&nodes, self.waits_for_seeds),
+                may_create: is_connected(&nodes),
                 importing: importing.iter().map(ToString::to_string).collect(),
                 heartbeat: nodes.complete(Heartbeat {
                     registration,
@@ -128,7 +122,8 @@ impl Partitions {
             };
             let is_member = !nodes.has_left() || consensus.overview().voters == [own.to_string()];
             if is_member
-                && !awaits_database(&nodes, &consensus, &gate)
+                && !gate.is_closed()
+                && !awaits_member(&nodes, &consensus, &gate)
                 && current.is_none_or(|it| self.follower.accepts(&it.map, &nodes))
             {
                 consensus.report(report);

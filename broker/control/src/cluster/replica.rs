@@ -22,9 +22,6 @@ use super::{Cluster, ClusterError, ClusterView, ConfigGroup, MemberState};
 use crate::clock::wall_time;
 use crate::rng::random_bytes;
 
-/// The route that replies once a configuration version is applied, or with the reason why it is not.
-pub(crate) const APPLIED: &str = "/node/applied";
-
 /// Starts the member, and follows its feature level. A new one begins with `initial`.
 pub(super) async fn start(
     rpc: &Arc<Rpc>,
@@ -148,13 +145,14 @@ pub(super) async fn call(
 }
 
 impl Cluster {
-    /// Posts `request` to [`APPLIED`] on `node`.
-    pub(crate) async fn confirm_applied(
+    /// Posts `request` to `path` on `node`, and returns the body of its response.
+    pub(crate) async fn post(
         &self,
         node: NodeId,
+        path: &str,
         request: Vec<u8>,
     ) -> io::Result<Bytes> {
-        call(&self.rpc, node, APPLIED, request).await
+        call(&self.rpc, node, path, request).await
     }
 }
 

@@ -9,6 +9,8 @@ use broker_config::{
 };
 use broker_control::ConfigChange;
 
+use super::layers::DATA_DIR_KEY;
+
 /// Keys listed in a message. More: only counted.
 const NAMED_MAX: usize = 5;
 
@@ -152,6 +154,20 @@ pub(super) fn for_new_connections(before: &[Effective], after: &[Effective]) -> 
             .map(|(key, _)| (*key).to_owned())
             .collect::<Vec<_>>(),
     )
+}
+
+/// Names the keys that decide where the node keeps its data and whether it is a member, if the file has had them and now leaves
+/// them to their defaults.
+pub(super) fn omitted_node_keys(started: &[Effective], read: &[Effective]) -> Option<String> {
+    let omitted = [DATA_DIR_KEY, "cluster.key_file"]
+        .into_iter()
+        .filter(|key| {
+            let [before, after] = [started, read].map(|all| all.iter().find(|it| it.path == *key));
+            before.zip(after).is_some_and(|(before, after)| {
+                after.origin == Origin::Default && after.text != before.text
+            })
+        });
+    listed(&omitted.map(|key| format!("`{key}`")).collect::<Vec<_>>())
 }
 
 /// Describes the edits to the file that have not been reloaded.

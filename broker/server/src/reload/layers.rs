@@ -13,7 +13,7 @@ use broker_control::{ConfigChange, NodeHistory, SharedConfig, changes_of};
 pub(super) const STANDALONE: Scope = Scope::Cluster(0);
 
 /// This key can't be changed at run time, because the changes are stored in that directory.
-const DATA_DIR_KEY: &str = "node.data_dir";
+pub(super) const DATA_DIR_KEY: &str = "node.data_dir";
 
 /// A layer is copied only when it changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

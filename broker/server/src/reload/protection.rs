@@ -67,18 +67,19 @@ impl Reload {
             discards: self.integration.discards(catalog, is_explicit),
             ..Risks::default()
         };
-        if let Some(broker) = &self.broker {
-            let streams = next.stream_definitions();
-            risks
-                .discards
-                .extend(broker.stream_discards(&streams).await);
-            if losses.iter().any(|it| it.affected == Affected::Clients) {
-                risks.clients = Some(broker.snapshot().await.gauges().live_connections);
-            }
+        if is_explicit {
+            risks.deleted = deleted(&self.config, next);
+        }
+        if let Some(broker) = &self.broker
+            && losses.iter().any(|it| it.affected == Affected::Clients)
+        {
+            risks.clients = Some(broker.snapshot().await.gauges().live_connections);
         }
         let users = self.access.control.dynamic.users.len();
         let describe = |Loss { effect, affected }| match affected {
-            Affected::StoredUsers => (users > 0).then(|| format!("{users} {effect}")),
+            Affected::StoredUsers => {
+                (users > 0).then(|| format!("{effect}; stored users: {users}"))
+            }
             Affected::Clients | Affected::Others => Some(effect),
         };
         risks.ended = losses.into_iter().filter_map(describe).collect();
@@ -104,4 +105,16 @@ impl Reload {
             (Err(_), _) | (_, Err(_)) => Vec::new(),
         }
     }
+}
+
+/// The actions and rules that `after` lacks. Streams and queues outlast their declarations.
+fn deleted(before: &Config, after: &Config) -> Vec<String> {
+    let actions = [before, after].map(|it| &it.actions.0);
+    let rules = [before, after].map(|it| &it.rule_engine.rules.0);
+    let kinds = [("action", actions), ("rule", rules)].into_iter();
+    let deleted = kinds.flat_map(|(kind, [before, after])| {
+        let ids = before.keys().filter(|id| !after.contains_key(*id));
+        ids.map(move |id| format!("{kind} {id}"))
+    });
+    deleted.collect()
 }

@@ -60,7 +60,7 @@ impl core::fmt::Display for Report {
         if let Some(pending_edits) = &self.pending_edits {
             write!(f, "; {pending_edits}")?;
         }
-        let risks = self.risks.lines();
+        let risks = self.risks.warnings(self.is_dry_run);
         let mut notes = risks.iter().chain(&self.notes);
         notes.try_for_each(|note| write!(f, "\nwarning: {note}"))
     }

@@ -208,7 +208,8 @@ def test_the_api_can_be_opened_on_its_own_port_but_not_on_a_busy_one(broker):
     for port, status in [(broker.api_port, 200), (broker.port, 409)]:
         change = {"api.bind": f"0.0.0.0:{port}", "api.ssl_options.certfile": ""}
         assert api(broker, "PUT", "/configs?dry_run=true", change)[0] == status
-    status, problem = api(broker, "PUT", "/configs?dry_run=true", {"api.bind": f"0.0.0.0:{broker.api_port}"})
+    broker.expect_log("config_refused")
+    status, problem = api(broker, "PUT", "/configs", {"api.bind": f"0.0.0.0:{broker.api_port}"})
     assert status == 409 and "without HTTPS" in problem["message"]
 
 

@@ -234,7 +234,7 @@ def test_a_rollback_revives_no_account_unless_asked_to(request, tmp_path, is_clu
 
 @pytest.mark.variant
 @pytest.mark.stable_cluster
-def test_a_change_that_a_node_cannot_apply_is_named_or_undone(nodes):
+def test_a_change_that_a_node_cannot_apply_is_refused(nodes):
     port = free_port()
     listener = {"listeners.tcp.more.bind": f"{HOST}:{port}"}
     with socket.create_server((HOST, port)):
@@ -245,9 +245,9 @@ def test_a_change_that_a_node_cannot_apply_is_named_or_undone(nodes):
     users = nodes[0].folder / "users"
     users.write_text("")
     nodes[0].expect_log("no entries|is empty")
-    failed = ok(nodes[0], "PUT", "/configs", {"api.key_file": "users"})["failed_nodes"]
-    assert [each["node"] for each in failed] == ["n1", "n2"] and "users" in failed[0]["reason"]
-    assert "failed_nodes" not in ok(nodes[1], "PUT", "/configs", {"api.key_file": None})
+    status, answer = call(nodes[0], "PUT", "/configs", {"api.key_file": "users"})
+    assert status == 409 and all(it in answer["message"] for it in ("node n1", "node n2", "users"))
+    assert {value(node, "api.key_file") for node in nodes} == {""}
 
 
 @pytest.mark.variant
@@ -311,7 +311,6 @@ def test_a_standalone_broker_becomes_a_cluster_with_its_data(broker, start, tmp_
     assert broker.cli("cluster", "keygen", str(key)).returncode == 0
     cluster = {"key_file": str(key), "bind": f"0.0.0.0:{port}", "advertise": "localhost", "seeds": [f"{HOST}:{port}"]}
     broker.settings |= {f"cluster.{name}": each for name, each in cluster.items()} | {"node.name": "n0"}
-    broker.settings["cluster.join_wait"] = "0s"
     broker.expect_log("A node is down")
     other = join(start, broker.start(), "n1", {"cluster.bind": f"localhost:{free_port()}"})
     settle(broker, other)

@@ -18,7 +18,7 @@ from replicated import (
     start_all,
     wait_until_settled,
 )
-from test_config_apply import ACCESS, config, versions
+from test_config_apply import ACCESS, RULE, config, versions
 
 pytestmark = [pytest.mark.skein, pytest.mark.management]
 NOT_AUTHORIZED = 0x87
@@ -96,7 +96,7 @@ def test_a_file_ends_protection_only_by_writing_it_out(start, kept, omitted, wri
     broker.text = kept + written
     broker.start()
     if omitted == DENY:
-        broker.text = ACCESS + "authorization.sources += { rules = \"allow all\" }"
+        broker.text = ACCESS + 'authorization.sources += { rules = "allow all" }'
         command(broker, "config", "reload")
         broker.text = ACCESS
         assert "an ACL source ends" in command(broker, "config", "reload")
@@ -105,6 +105,14 @@ def test_a_file_ends_protection_only_by_writing_it_out(start, kept, omitted, wri
     # From now on there is nothing to lose.
     broker.text = kept
     command(broker, "config", "reload")
+
+
+def test_a_truncated_file_is_not_reloaded(broker):
+    broker.expect_log("config_refused")
+    broker.config_file().write_text("")
+    status, answer = call(broker, "PUT", "/config/reload")
+    assert status == 409 and "no longer has `node.data_dir`" in answer["message"]
+    broker.client()
 
 
 def test_a_missing_include_prevents_the_start(idle):
@@ -133,7 +141,7 @@ def test_an_unchanged_file_cuts_off_no_enrolled_device(broker):
     tokens = f'authentication = [{{ mechanism = jwt, secret = "{"hush" * 8}" }}]'
     config(broker, "apply", tokens)
     command(broker, "devices", "enrol", "meter-1", "meter-2")
-    assert "2 stored users and devices can't log in" in config(broker, "apply", tokens, code=1)
+    assert "stored users: 2" in config(broker, "apply", tokens, code=1)
     assert len(ok(broker, "GET", "/authentication")) == 2
 
 
@@ -198,9 +206,12 @@ def test_a_node_that_is_new_or_was_down_restarts_to_isolate_tenants(start, tmp_p
     nodes = form(start, tmp_path, idle, shards=(1, 1, 1))
     users = tmp_path / "users"
     users.write_text("acme:$plain$x\nglobex:$plain$x\n")
-    text = ISOLATED + f'authentication = [{{ file = "{users}" }}]'
+    text = ISOLATED + f'authentication = [{{ file = "{users}" }}]\n'
     nodes[2].stop()
-    config(nodes[0], "apply", text)
+    assert "restart of n0, n1" in config(nodes[0], "apply", text + RULE)
+    assert "node n2 has not answered, and may have messages of rule r" in config(
+        nodes[0], "apply", text, "--prune", code=1
+    )
     assert "restart of n0, n1" in config(nodes[0], "diff", text, code=1)
     nodes[2].start(ready=False)
     until(lambda: nodes[2].ready() and value(nodes[2], "tenants.isolate") is True, "it has restarted", 60)

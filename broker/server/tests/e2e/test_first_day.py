@@ -60,7 +60,8 @@ def test_levels_and_limits_change_at_once(broker, paste):
     levels = paste(block("Logging", OPERATING))
     assert levels.split() == ["debug", "info"]
     assert "Log level changed" in broker.log()
-    lines = paste(block("Configuration changes", OPERATING, 1)).splitlines()
+    paste(block("Change one key", PAGE.with_name("configuring.md")).replace("north-2", "skein@127.0.0.1"))
+    lines = paste("skein config set listeners.tcp.default.max_connections 50000\nskein config show").splitlines()
     assert any(re.search(r"tcp.default.max_connections = 50000 +# changed by local at 20", line) for line in lines), lines
 
 

@@ -189,7 +189,9 @@ def test_other_changes_do_not_wait_for_a_schema_that_takes_too_long(broker):
             create(broker, "/rules", {"id": "r"} | rule("SELECT 1 AS v FROM 't'"))
             assert not posted.done()
         finally:
-            os.kill(worker, signal.SIGKILL)
+            # After SIGKILL the broker would try again. This is how the limit on CPU time ends it.
+            os.kill(worker, signal.SIGXCPU)
+            os.kill(worker, signal.SIGCONT)
         assert posted.result()[0] == 400
     assert (api(broker, "GET", "/schema_registry"), children(broker)) == ((200, []), [])
 

@@ -12,8 +12,8 @@ from test_api import run
 pytestmark = [pytest.mark.skein, pytest.mark.management]
 
 
-def change(broker, values):
-    assert "next start" not in ok(broker, "PUT", "/configs", values)["message"]
+def change(broker, values, headers=None):
+    assert "next start" not in ok(broker, "PUT", "/configs", values, headers)["message"]
 
 
 def check(broker):
@@ -150,7 +150,7 @@ def test_additions_leave_the_access_control_of_the_file_in_force(start):
     # A source in front of the file's can allow what that denies.
     for enable in False, True:
         first = {"type": "file", "path": "acl", "enable": enable}
-        change(broker, {"authorization.sources": [first, {"type": "built_in_database"}]})
+        change(broker, {"authorization.sources": [first, {"type": "built_in_database"}]}, OPEN_ACCESS)
         assert alarming()["authorization.sources"] == enable
 
 
@@ -182,7 +182,7 @@ def test_an_entry_that_is_deleted_from_the_file_but_still_in_force_raises_the_al
     assert "not all values are in force" in check(broker)
     ok(broker, "GET", "/monitor_current")
     until(lambda: "access_config_overridden" in alarms(broker), "the alarm is raised", 60, 0.1)
-    change(broker, {"authentication": [token], "authorization.sources": [acl]})
+    change(broker, {"authentication": [token], "authorization.sources": [acl]}, OPEN_ACCESS)
     assert alarming() == [False, False]
     # Version 0.4.0 kept no history.
     history.unlink()

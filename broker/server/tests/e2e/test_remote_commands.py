@@ -136,10 +136,10 @@ def test_settings_and_acl_rules_reach_a_second_broker_whose_secrets_the_shell_la
     rule(first, 'SELECT * FROM "a"', name="r")
     local = f'export SKEIN__API__BIND="{HOST}:{first.api_port}"\n'
     expect(first.folder, local + "skein acl add 'deny client eve publish a' 'allow all publish a'")
-    guide = (transports.ROOT / "broker/docs/guide/operating.md").read_text().split(" through git\n")[1]
-    export, including = re.findall(r"^```\w+\n(.*?)^```$", guide, re.DOTALL | re.MULTILINE)[:2]
-    for _ in range(2):
-        expect(first.folder, local + export)
+    guide = (transports.ROOT / "broker/docs/guide/configuring.md").read_text().split("# Export the configuration\n")[1]
+    export = re.findall(r"^```\w+\n(.*?)^```$", guide, re.DOTALL | re.MULTILINE)[0]
+    expect(first.folder, f"{local}{export}skein acl export >fleet.acl")
+    including = 'include "fleet/fleet.conf"\nauthorization.sources = [{ type = file, path = fleet/fleet.acl }]\n'
 
     second, folder = idle, idle.folder
     (folder / "fleet").symlink_to(first.folder)
@@ -164,6 +164,8 @@ def test_settings_and_acl_rules_reach_a_second_broker_whose_secrets_the_shell_la
     assert second.client().publish("a", "", 1).code == NOT_AUTHORIZED
 
     # The first broker adopts its export, which its run-time changes override.
+    expect(first.folder, local + "skein config export --node skein@127.0.0.1 >whole.conf")
+    exported.write_text(exported.with_name("whole.conf").read_text().replace("SELECT *", "SELECT qos"))
     said = expect(first.folder, "skein config diff --config fleet.conf", 1, "config reset rule_engine.rules.r")
     assert said.count("is overridden") == 1
     assert first.terminate() == 0

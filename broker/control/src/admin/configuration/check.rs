@@ -157,11 +157,14 @@ pub(super) fn gather(
                     member.name
                 )));
             }
-            Answer::Absent | Answer::Silent | Answer::Unknown => continue,
+            Answer::Absent | Answer::Silent | Answer::Unknown => {
+                risks.add_unknown(&member.name);
+                continue;
+            }
         };
         match &verdict.result {
             Ok(more) => risks.add(&member.name, more.clone()),
-            Err(_) if verdict.is_behind => {}
+            Err(_) if verdict.is_behind => risks.add_unknown(&member.name),
             Err(why) => refusals.push(format!("node {}: {why}", member.name)),
         }
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Bytes;
 use axum::routing::post;
+use broker_config::is_reloadable;
 use broker_consensus::Applied;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -56,7 +57,12 @@ pub(super) async fn outcome(
     let mut pending = Vec::new();
     for (member, answer) in &answers {
         if let Answer::Verdict(verdict) = answer {
-            changed.add_pending(&member.name, verdict.needs_restart.clone());
+            let mut waiting = verdict.needs_restart.clone();
+            if committed.is_some() && !verdict.differing.is_empty() {
+                waiting.clone_from(&verdict.differing);
+                waiting.retain(|key| !is_reloadable(key));
+            }
+            changed.add_pending(&member.name, waiting);
             let (node, keys) = (member.name.to_string(), verdict.differing.clone());
             changed.differing.insert(node, keys);
         }

@@ -56,16 +56,6 @@ impl BrokerHandle {
         Ok(warnings)
     }
 
-    /// The messages that declaring `next` deletes at once: none, because a removed declaration and a lower limit leave them
-    /// for a grace period. Only a [`StreamCommand`] ends that early: see [`Self::stream_losses`].
-    #[expect(
-        clippy::unused_async,
-        reason = "called like the checks that ask a leader"
-    )]
-    pub async fn stream_discards(&self, _next: &[StreamDefinition]) -> Vec<String> {
-        Vec::new()
-    }
-
     /// One line each for the stored messages and dead letters of `name` that are lost if the limits of `next` apply at once,
     /// or without `next`, if it is deleted. `None` if a leader does not answer.
     pub async fn stream_losses(

@@ -152,9 +152,7 @@ async function checkedFetch(request: Request): Promise<Response> {
   ) {
     // The warnings stand between a preamble and a line that tells a program how to confirm.
     const warnings = body.message?.replace(/^.*?: |\n.*$/gs, "").split("; ") ?? [];
-    const deletesMessages = ["actions", "flows", "queue", "rules", "stream"].some((name) =>
-      request.url.includes(`${BASE}/${name}/`),
-    );
+    const deletesMessages = !warnings.some((text) => /\bends\b|can't log in/.test(text));
     await confirmOpenAccess(warnings.map((text) => describeError(body.code, text)).join("; "), deletesMessages);
     for (const [name, value] of Object.entries(OPEN_ACCESS)) repeated.headers.set(name, value);
     return checkedFetch(repeated);
