@@ -70,14 +70,6 @@ pub(crate) fn problems(config: &Config) -> StartProblems {
         }
     }
     found.warnings.extend(warnings::of_settings(config));
-    // A node starts without its seeds, and keeps watching the file.
-    let seeds = &config.cluster.seeds_file;
-    if !seeds.is_empty()
-        && let Err(why) = broker_control::read_seeds(Path::new(seeds))
-    {
-        let warning = format!("`cluster.seeds_file`: {seeds}: {why}");
-        found.warnings.push(warning);
-    }
     found
 }
 

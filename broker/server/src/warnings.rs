@@ -1,5 +1,7 @@
 //! Settings that are valid, but leave the broker more open or more closed than their author may expect.
 
+use std::path::Path;
+
 use broker_access::Anonymous;
 use broker_config::value::ListenAddress;
 use broker_config::{Config, Listener};
@@ -34,7 +36,7 @@ impl Exposure {
     }
 }
 
-/// The warnings about listeners, tenants and ACL files. Each begins with its key. It reads those files, which blocks.
+/// The warnings about listeners, tenants, tokens, ACL files and seeds. Each begins with its key. It reads those files, which blocks.
 pub(crate) fn of_settings(config: &Config) -> Vec<String> {
     let exposed = config.listening().filter_map(|listener| {
         let problem = match Exposure::of(listener, config)? {
@@ -53,6 +55,19 @@ pub(crate) fn of_settings(config: &Config) -> Vec<String> {
         let warning = "`tenants.isolate` is not set: a client of one tenant can take over the session of another";
         found.push(warning.to_owned());
     }
+    let short = config
+        .authenticators()
+        .filter(|(_, it)| it.enable && it.allow_short_secret);
+    found.extend(short.map(|(path, _)| {
+        format!("`{path}.allow_short_secret`: whoever has one token can search for a short secret, and then forge tokens")
+    }));
     found.extend(access::unbound_client_ids(config));
+    // A node starts without its seeds, and keeps watching the file.
+    let seeds = &config.cluster.seeds_file;
+    if !seeds.is_empty()
+        && let Err(why) = broker_control::read_seeds(Path::new(seeds))
+    {
+        found.push(format!("`cluster.seeds_file`: {seeds}: {why}"));
+    }
     found
 }

@@ -36,3 +36,11 @@ def test_config_check_names_a_listener_that_is_open_without_authentication(idle)
     idle.text = 'listeners.tcp.open { bind = "0.0.0.0:0", enable_authn = false }'
     checked = idle.cli("config", "check", str(idle.config_file()))
     assert "`listeners.tcp.open` is open to the network without authentication" in checked.stdout, checked
+
+
+def test_a_short_secret_is_named_by_apply_and_by_the_check(broker):
+    broker.expect_log("jwt_secret_short")
+    warning = "`authentication[0].allow_short_secret`: whoever has one token"
+    text = "authentication = [{ mechanism = jwt, secret = short, allow_short_secret = true }]"
+    assert warning in config(broker, "apply", text)
+    assert warning in broker.cli("config", "check", str(broker.config_file())).stdout
