@@ -291,6 +291,31 @@ async fn only_one_of_two_nodes_recovers_by_itself_after_a_shutdown() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_that_is_not_in_sync_does_not_recover_after_a_shutdown() {
+    let cluster = Cluster::of(&[A, B]).await;
+    cluster.beat(&[A, B], None).await;
+    for _ in 0..20 {
+        let mut restarted = report(A, None, Vec::new());
+        restarted.heartbeat.registration.member.incarnation = Incarnation(2);
+        restarted.heartbeat.registration.lost_data = true;
+        cluster.node(A).report(restarted);
+        cluster.node(B).report(report(B, None, Vec::new()));
+        sleep(Duration::from_millis(200)).await;
+    }
+    let before = cluster.map(A).unwrap();
+    assert!(
+        before
+            .map
+            .partitions()
+            .any(|(_, it)| !it.isr.contains(&id(A)))
+    );
+    cluster.node(B).announce_stop().await;
+    cluster.isolate(&[A]);
+    sleep(Duration::from_mins(2)).await;
+    assert_eq!(cluster.map(A).unwrap().id, before.id);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_group_with_a_map_takes_the_older_configuration_of_a_newcomer() {
     let cluster = Cluster::of(&[A, B]).await;
     cluster.beat(&[A, B], None).await;

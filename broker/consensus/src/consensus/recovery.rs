@@ -47,7 +47,8 @@ impl StopNotice {
 }
 
 impl Consensus {
-    /// Tells the other of two voters that this node is shutting down, so that it may continue alone.
+    /// Tells the other of two voters that this node is shutting down, so that it may continue alone. A voter that lacks
+    /// acknowledged messages is not told.
     pub async fn announce_stop(&self) {
         let Some(running) = self.running() else {
             return;
@@ -58,8 +59,20 @@ impl Consensus {
         {
             let other = if *one == settings.node { two } else { one };
             // Without the notice, the other node waits for this one or for the operator.
-            _ = call::<()>(&**host, other, &Request::Stopping(running.id), ATTEMPT_TIME).await;
+            if self.is_in_every_isr(other) {
+                _ = call::<()>(&**host, other, &Request::Stopping(running.id), ATTEMPT_TIME).await;
+            }
         }
+    }
+
+    /// Whether a node has an in-sync replica of every partition.
+    fn is_in_every_isr(&self, node: &str) -> bool {
+        let current = self.applied().and_then(|it| it.state.partitions.clone());
+        current
+            .zip(NodeId::parse(node))
+            .is_some_and(|(current, id)| {
+                current.map.partitions().all(|(_, it)| it.isr.contains(&id))
+            })
     }
 
     /// Bootstraps a new group with the newest state of the reachable members, which then join it. Returns its
@@ -199,8 +212,9 @@ impl Consensus {
         let map = self.applied()?.state.partitions.clone()?.map;
         let is_pair = voters.len() == 2 && map.partitions().all(|(_, it)| it.replicas.len() <= 2);
         // A peer that is only unreachable may still serve clients.
-        let default =
-            (is_pair && stopped.is_some_and(|it| ids.contains(&it))).then_some(RESTART_TIME);
+        let has_stopped = is_pair && stopped.is_some_and(|it| ids.contains(&it));
+        // A node of 0.7.0 sends its notice even if this one lacks acknowledged messages.
+        let default = (has_stopped && self.is_in_every_isr(&settings.node)).then_some(RESTART_TIME);
         settings
             .map?
             .recover_after
