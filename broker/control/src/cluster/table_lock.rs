@@ -5,6 +5,7 @@
 //! side of a network partition has an arbiter of its own.
 
 use core::time::Duration;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
@@ -12,7 +13,7 @@ use axum::body::Bytes;
 use axum::routing::post;
 use cluster_link::NodeId;
 use serde::{Deserialize, Serialize};
-use tokio::sync::{Mutex, OwnedMutexGuard, watch};
+use tokio::sync::{Mutex, OwnedMutexGuard, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
 use super::access_barrier::AppliedPositions;
@@ -26,11 +27,20 @@ const ROUTE: &str = "/node/table-lock";
 /// How long a lease lasts, in case its holder fails.
 const LEASE_TIME: Duration = Duration::from_secs(10);
 
+/// The pause between two renewals of a lease.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How long a lease lasts with all its renewals, so that a stalled disk does not block the other nodes for ever.
+const HOLD_TIME: Duration = Duration::from_secs(30);
+
 /// How long the arbiter waits for a release before it answers that the table is busy.
 const POLL_TIME: Duration = Duration::from_millis(500);
 
 /// How long the arbiter may take to answer. After that, the next node is asked.
 const REPLY_TIME: Duration = Duration::from_secs(2);
+
+/// How long an arbiter is skipped after a timeout, so that queued requests do not each wait for it.
+const SKIP_TIME: Duration = Duration::from_secs(5);
 
 /// How long a new holder waits for the changes of the previous one.
 const CATCH_UP_TIME: Duration = Duration::from_secs(5);
@@ -49,8 +59,12 @@ pub enum Table {
 /// The right to change a table, until it is dropped. The default is that of a standalone broker.
 #[derive(Debug, Default)]
 #[must_use]
-pub struct TableLock(Option<Held>);
+pub struct TableLock {
+    /// Dropping it ends [`Held::run`].
+    _release: Option<oneshot::Sender<()>>,
+}
 
+/// A lease that this node holds.
 #[derive(Debug)]
 struct Held {
     locks: Arc<TableLocks>,
@@ -69,6 +83,8 @@ pub(super) struct TableLocks {
     turns: [Arc<Mutex<()>>; 3],
     /// For each table.
     leases: [watch::Sender<Lease>; 3],
+    /// The arbiters that have timed out, and until when they are skipped.
+    skipped: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 /// The arbiter's state for one table.
@@ -107,6 +123,7 @@ impl TableLocks {
             applied,
             turns: core::array::from_fn(|_| Arc::default()),
             leases: core::array::from_fn(|_| watch::Sender::default()),
+            skipped: Mutex::default(),
         })
     }
 
@@ -128,13 +145,15 @@ impl TableLocks {
         };
         let turn = Arc::clone(&self.turns[table as usize]).lock_owned().await;
         let (arbiter, previous) = self.acquire(table).await;
-        let lock = TableLock(Some(Held {
+        let held = Held {
             locks: Arc::clone(self),
             table,
             arbiter,
             log_end,
             turn,
-        }));
+        };
+        let (release, released) = oneshot::channel();
+        tokio::spawn(held.run(released));
         let nodes = &self.rpc.nodes;
         if let Some(Release { node, log_end }) = previous
             && NodeId(node) != nodes.own.node
@@ -142,7 +161,9 @@ impl TableLocks {
         {
             _ = timeout(CATCH_UP_TIME, self.applied.until_reached(&[log_end])).await;
         }
-        lock
+        TableLock {
+            _release: Some(release),
+        }
     }
 
     /// Returns the arbiter that has granted the lease, and the previous release.
@@ -150,6 +171,9 @@ impl TableLocks {
         let own = self.rpc.nodes.own.node;
         let request = Request::Acquire(table, own.0);
         for arbiter in self.rpc.nodes.reachable() {
+            if self.is_skipped(arbiter).await {
+                continue;
+            }
             while let Some(reply) = self.ask(arbiter, request).await {
                 if let Reply::Granted(previous) = reply {
                     return (arbiter, previous);
@@ -159,6 +183,12 @@ impl TableLocks {
         unreachable!("this node is reachable, and always answers")
     }
 
+    async fn is_skipped(&self, arbiter: NodeId) -> bool {
+        let mut skipped = self.skipped.lock().await;
+        skipped.retain(|_, until| Instant::now() < *until);
+        skipped.contains_key(&arbiter)
+    }
+
     /// `None` if another node fails, or does not know the request.
     async fn ask(&self, arbiter: NodeId, request: Request) -> Option<Reply> {
         if arbiter == self.rpc.nodes.own.node {
@@ -166,7 +196,12 @@ impl TableLocks {
         }
         let body = serde_json::to_vec(&request).ok()?;
         let reply = timeout(REPLY_TIME, call(&self.rpc, arbiter, ROUTE, body)).await;
-        serde_json::from_slice(&reply.ok()?.ok()?).ok()
+        let Ok(reply) = reply.map(Result::ok) else {
+            let until = Instant::now() + SKIP_TIME;
+            self.skipped.lock().await.insert(arbiter, until);
+            return None;
+        };
+        serde_json::from_slice(&reply?).ok()
     }
 
     async fn answer(&self, request: Request) -> Reply {
@@ -191,22 +226,22 @@ impl TableLocks {
     }
 }
 
-impl Drop for TableLock {
-    fn drop(&mut self) {
-        let Some(held) = self.0.take() else {
-            return;
-        };
-        let release = Release {
-            node: held.locks.rpc.nodes.own.node.0,
-            log_end: *held.log_end.borrow(),
-        };
-        tokio::spawn(async move {
-            // If the release is lost, the lease expires.
-            let request = Request::Release(held.table, release);
-            held.locks.ask(held.arbiter, request).await;
-            // Otherwise the release could end the lease of this node's next request.
-            drop(held.turn);
-        });
+impl Held {
+    /// Renews the lease until the sender of `released` is dropped, and then releases it.
+    async fn run(self, mut released: oneshot::Receiver<()>) {
+        let (node, since) = (self.locks.rpc.nodes.own.node.0, Instant::now());
+        while timeout(RENEWAL_INTERVAL, &mut released).await.is_err() {
+            if since.elapsed() + LEASE_TIME <= HOLD_TIME {
+                let renewal = Request::Acquire(self.table, node);
+                self.locks.ask(self.arbiter, renewal).await;
+            }
+        }
+        let log_end = *self.log_end.borrow();
+        // If the release is lost, the lease expires.
+        let release = Request::Release(self.table, Release { node, log_end });
+        self.locks.ask(self.arbiter, release).await;
+        // Otherwise the release could end the lease of this node's next request.
+        drop(self.turn);
     }
 }
 
@@ -223,7 +258,7 @@ impl Table {
 }
 
 impl Lease {
-    /// Makes `node` the holder, unless another node's lease is in force.
+    /// Makes `node` the holder or renews its lease, unless another node's lease is in force.
     fn grant(&mut self, node: [u8; 16], now: Instant) -> bool {
         let is_free = self
             .holder
@@ -261,5 +296,7 @@ mod tests {
         assert!(lease.grant(one.node, now + LEASE_TIME));
         lease.release(two);
         assert!(!lease.grant(two.node, now + LEASE_TIME));
+        assert!(lease.grant(one.node, now + LEASE_TIME + RENEWAL_INTERVAL));
+        assert!(!lease.grant(two.node, now + LEASE_TIME * 2));
     }
 }

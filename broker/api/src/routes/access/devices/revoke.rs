@@ -8,8 +8,8 @@ use store_model::UnixMillis;
 
 use super::{enrol, require_device};
 use crate::auth::Namespace;
-use crate::request::{PathParams, Problem, apply_on_owner};
-use crate::routes::access::users::{write_error, write_users};
+use crate::request::{PathParams, Problem, apply_on_owner, run_blocking};
+use crate::routes::access::users::write_error;
 use crate::routes::context::Context;
 
 /// The bans of a revoked device. A certificate can supply either name.
@@ -32,8 +32,8 @@ pub(crate) async fn revoke_device(
     let mut banned = Ok(());
     if !is_revoked {
         let (users, (_, change)) = (broker.stored_users(), enrol::generate(&id, None)?);
-        let write = move || users.change(&[change]).map_err(|error| write_error(&error));
-        write_users(broker, write).await?;
+        // Without the table's lease, so that another node's stalled disk does not delay the ban. No row is read.
+        run_blocking(move || users.change(&[change]).map_err(|error| write_error(&error))).await?;
         let since = wall_time();
         let bans = BANS.map(|by| Ban {
             by,
