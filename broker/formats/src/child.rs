@@ -20,7 +20,7 @@ use crate::binary::abridged;
 use crate::limits::WORKER_RETRIES_MAX;
 pub use executable::pin_worker_executable;
 pub use memory::limit_worker_memory;
-pub(crate) use memory::{Reservation, reserve};
+pub(crate) use memory::{Reservation, reserve, reserve_now};
 
 /// Signals for the broker, which systemd and terminals send to its children too.
 const BROKER_SIGNALS: [Signal; 3] = [Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM];

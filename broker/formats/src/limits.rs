@@ -76,11 +76,8 @@ pub const APPLICATION_DEPTH_MAX: usize = 128;
 /// The share of the memory that the machine or cgroup has left which busy jq and trial processes may reserve together. The rest is
 /// for the kernel and the broker's growth.
 ///
-/// Full: a call waits for another. If there is none, its process gets a lower memory limit.
+/// Full: a call waits for another. One always runs, and compiling a program or a schema does not wait.
 pub const WORKER_MEMORY_PERCENT_MAX: u64 = 75;
-
-/// The lowest such limit. A process starts with 100 MiB of address space, of which a small input uses about a tenth.
-pub const WORKER_MEMORY_BYTES_MIN: u64 = 128 * 1024 * 1024;
 
 /// Retries of a call whose process was killed, as by the OOM killer.
 ///

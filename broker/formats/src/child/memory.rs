@@ -1,7 +1,8 @@
 //! Shares the memory that the machine or cgroup has left among the busy workers.
 //!
 //! The OOM killer may end all processes of a container together, so the workers must not provoke it. Each call reserves the memory
-//! limit of its worker, and waits while that does not fit beside the others.
+//! limit of its worker, and waits while that does not fit beside the others. One call always runs, and no limit is lowered: whether
+//! an input succeeds must not depend on the node or the moment.
 
 #![expect(
     clippy::disallowed_methods,
@@ -12,13 +13,10 @@ use core::time::Duration;
 use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
-use crate::limits::{WORKER_MEMORY_BYTES_MIN, WORKER_MEMORY_PERCENT_MAX};
+use crate::limits::WORKER_MEMORY_PERCENT_MAX;
 
 /// How long a measurement is used. It takes longer than a short call.
 const MEASUREMENT_LIFETIME: Duration = Duration::from_millis(250);
-
-/// A lowered limit is a multiple of this, so that a process with that limit can be reused.
-const STEP_BYTES: u64 = 32 << 20;
 
 static WORKERS: WorkerMemory = WorkerMemory::new();
 
@@ -28,9 +26,14 @@ pub fn limit_worker_memory(bytes_left: fn() -> u64) {
     _ = WORKERS.bytes_left.set(bytes_left);
 }
 
-/// Waits until `bytes` fit beside the other busy workers. If there is none, it reserves less instead of waiting.
+/// Waits until `bytes` fit beside the other busy workers, or there is none.
 pub(crate) fn reserve(bytes: u64) -> Reservation<'static> {
     WORKERS.reserve(bytes)
+}
+
+/// Reserves `bytes` without waiting, so that a slow jq program does not hold up a change of the configuration.
+pub(crate) fn reserve_now(bytes: u64) -> Reservation<'static> {
+    WORKERS.grant(&mut WORKERS.state(), bytes)
 }
 
 /// The memory of one busy worker, until it is dropped.
@@ -41,11 +44,6 @@ pub(crate) struct Reservation<'a> {
 }
 
 impl Reservation<'_> {
-    /// The worker's memory limit.
-    pub(crate) const fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
     /// The time since it was granted.
     pub(crate) fn age(&self) -> Duration {
         self.since.elapsed()
@@ -79,8 +77,6 @@ struct Measurement {
     /// Bytes for all busy workers.
     capacity: u64,
     at: Instant,
-    /// Busy workers may have lowered it, so it is wrong once they have finished.
-    had_workers: bool,
 }
 
 impl WorkerMemory {
@@ -97,33 +93,37 @@ impl WorkerMemory {
         }
     }
 
-    fn reserve(&self, wanted: u64) -> Reservation<'_> {
+    fn reserve(&self, bytes: u64) -> Reservation<'_> {
         let mut state = self.state();
         let ticket = state.next_ticket;
         state.next_ticket += 1;
         loop {
-            if state.served_ticket == ticket
-                && let Some(bytes) = grant(wanted, self.capacity(&mut state), state.reserved)
-            {
-                state.reserved += bytes;
+            if state.served_ticket == ticket && self.has_room(&mut state, bytes) {
                 state.served_ticket += 1;
                 self.wake(&state);
-                return Reservation {
-                    memory: self,
-                    bytes,
-                    since: Instant::now(),
-                };
+                return self.grant(&mut state, bytes);
             }
             let woken = self.changed.wait_timeout(state, MEASUREMENT_LIFETIME);
             state = woken.unwrap_or_else(PoisonError::into_inner).0;
         }
     }
 
+    fn grant(&self, state: &mut State, bytes: u64) -> Reservation<'_> {
+        state.reserved += bytes;
+        Reservation {
+            memory: self,
+            bytes,
+            since: Instant::now(),
+        }
+    }
+
+    fn has_room(&self, state: &mut State, bytes: u64) -> bool {
+        state.reserved == 0 || state.reserved + bytes <= self.capacity(state)
+    }
+
     fn capacity(&self, state: &mut State) -> u64 {
-        let has_workers = state.reserved > 0;
         if let Some(last) = state.measurement
             && last.at.elapsed() < MEASUREMENT_LIFETIME
-            && (has_workers || !last.had_workers)
         {
             return last.capacity;
         }
@@ -132,7 +132,6 @@ impl WorkerMemory {
         state.measurement = Some(Measurement {
             capacity,
             at: Instant::now(),
-            had_workers: has_workers,
         });
         capacity
     }
@@ -148,32 +147,18 @@ impl WorkerMemory {
     }
 }
 
-/// The memory limit of a further worker, or `None` if it must wait for another.
-fn grant(wanted: u64, capacity: u64, reserved: u64) -> Option<u64> {
-    if reserved + wanted <= capacity {
-        return Some(wanted);
-    }
-    let lowered = capacity - capacity % STEP_BYTES;
-    (reserved == 0).then_some(lowered.max(WORKER_MEMORY_BYTES_MIN))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_worker_waits_for_the_others_and_alone_gets_what_is_left() {
-        for (capacity, reserved, expected) in [
-            (600, 0, Some(256)),
-            (600, 256, Some(256)),
-            (600, 512, None),
-            (200, 0, Some(192)),
-            (200, 192, None),
-            (0, 0, Some(128)),
-        ] {
-            let granted = grant(256 << 20, capacity << 20, reserved << 20);
-            assert_eq!(granted.map(|bytes| bytes >> 20), expected, "{capacity}");
-        }
+    fn one_worker_runs_even_if_no_memory_is_left() {
+        let memory = WorkerMemory::new();
+        memory.bytes_left.set(|| 0).unwrap();
+        let reservation = memory.reserve(256 << 20);
+        assert!(!memory.has_room(&mut memory.state(), 256 << 20));
+        drop(reservation);
+        assert!(memory.has_room(&mut memory.state(), 256 << 20));
     }
 
     #[test]
@@ -186,8 +171,8 @@ mod tests {
                     for _ in 0..100 {
                         let reservation = memory.reserve(256 << 20);
                         std::thread::yield_now();
-                        assert_eq!(reservation.bytes(), 256 << 20);
                         assert!(memory.state().reserved <= 512 << 20);
+                        drop(reservation);
                     }
                 });
             }

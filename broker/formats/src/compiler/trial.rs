@@ -42,8 +42,8 @@ fn attempt(
     source: &Source,
     cpu_seconds: Option<u64>,
 ) -> Result<Reply, Failure> {
-    let memory = cpu_seconds.map(|_| child::reserve(TRIAL_MEMORY_BYTES_MAX));
-    let memory_bytes = memory.as_ref().map_or(u64::MAX, child::Reservation::bytes);
+    let _memory = cpu_seconds.map(|_| child::reserve_now(TRIAL_MEMORY_BYTES_MAX));
+    let memory_bytes = cpu_seconds.map_or(u64::MAX, |_| TRIAL_MEMORY_BYTES_MAX);
     let (mut process, socket) = child::spawn(arguments, memory_bytes, TRIAL_TIME_MAX)?;
     let error = match exchange(socket, source, cpu_seconds) {
         Ok(reply) => {
@@ -60,10 +60,6 @@ fn attempt(
         _ if error.kind() == ErrorKind::WouldBlock => format!(
             "compiling it did not finish within {} s",
             TRIAL_TIME_MAX.as_secs()
-        ),
-        _ if memory_bytes < TRIAL_MEMORY_BYTES_MAX => format!(
-            "it is nested too deeply, or compiling it needs more than the {} MiB that the machine or container has left",
-            memory_bytes >> 20
         ),
         _ => format!("it is nested too deeply, or {}", too_large()),
     };

@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use shard_rules::limits::JSON_BYTES_MAX;
 
 use super::{INPUT, PROGRAM, SUCCESS, read_frame, write_frame};
-use crate::child::{self, Failure};
+use crate::child::{self, Failure, Reservation};
 use crate::limits::{
     JQ_IDLE_BYTES_MAX, JQ_IDLE_MAX, JQ_MEMORY_BYTES_MAX, JQ_START_MAX, JQ_TIMEOUT_MAX,
 };
@@ -60,7 +60,7 @@ impl JqPool {
         let longest = self.default_timeout.max(JQ_TIMEOUT_MAX);
         let timeout = timeout.unwrap_or(self.default_timeout);
         let timeout = timeout.clamp(Duration::from_millis(1), longest);
-        let reply = self.with_process(|process| match process.select(program)? {
+        let reply = self.with_process(child::reserve, |process| match process.select(program)? {
             Ok(()) => process.request(INPUT, input, timeout),
             Err(refusal) => Ok(Err(refusal)),
         });
@@ -69,16 +69,18 @@ impl JqPool {
 
     /// Refuses only what does not compile: a process that cannot start says nothing about that.
     pub(crate) fn check(&self, program: &str) -> Result<(), String> {
-        let reply = self.with_process(|process| process.select(program));
+        let reply = self.with_process(child::reserve_now, |process| process.select(program));
         reply.unwrap_or(Ok(()))
     }
 
     /// Calls `exchange` with a process, and again with another if that one gets killed.
     fn with_process<T>(
         &self,
+        reserve: fn(u64) -> Reservation<'static>,
         exchange: impl Fn(&mut Process) -> Result<T, Failure>,
     ) -> Result<T, String> {
-        child::retry(|| self.attempt(&exchange)).map_err(|failure| match failure {
+        let attempt = || self.attempt(&reserve(JQ_MEMORY_BYTES_MAX), &exchange);
+        child::retry(attempt).map_err(|failure| match failure {
             Failure::Killed(signal) => child::killed_repeatedly(signal),
             Failure::Start(cause) => format!("cannot start a process: {cause}"),
             Failure::Limit(message) => message,
@@ -88,16 +90,14 @@ impl JqPool {
     /// Calls `exchange` with a process, which is ended if that fails.
     fn attempt<T>(
         &self,
+        memory: &Reservation<'_>,
         exchange: impl FnOnce(&mut Process) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let memory = child::reserve(JQ_MEMORY_BYTES_MAX);
         let mut process = loop {
             let Some(mut process) = self.idle().pop() else {
-                break Process::start(self.arguments, memory.bytes())?;
+                break Process::start(self.arguments)?;
             };
-            if process.memory_bytes == memory.bytes()
-                && matches!(process.child.try_wait(), Ok(None))
-            {
+            if matches!(process.child.try_wait(), Ok(None)) {
                 break process;
             }
         };
@@ -123,19 +123,16 @@ type Reply<T> = Result<Result<T, String>, Failure>;
 struct Process {
     child: Child,
     socket: UnixStream,
-    /// Its memory limit.
-    memory_bytes: u64,
     /// The program that it uses.
     program: Option<String>,
 }
 
 impl Process {
-    fn start(arguments: &[&str], memory_bytes: u64) -> Result<Self, Failure> {
-        let (child, socket) = child::spawn(arguments, memory_bytes, JQ_START_MAX)?;
+    fn start(arguments: &[&str]) -> Result<Self, Failure> {
+        let (child, socket) = child::spawn(arguments, JQ_MEMORY_BYTES_MAX, JQ_START_MAX)?;
         let process = Self {
             child,
             socket,
-            memory_bytes,
             program: None,
         };
         let set = process.socket.set_write_timeout(Some(JQ_START_MAX));
@@ -173,14 +170,9 @@ impl Process {
             ))),
             Err(error) => {
                 child::end(&mut self.child, &error)?;
-                let mebibytes = self.memory_bytes >> 20;
-                let limit = if self.memory_bytes < JQ_MEMORY_BYTES_MAX {
-                    format!("the {mebibytes} MiB that the machine or container has left")
-                } else {
-                    format!("{mebibytes} MiB")
-                };
                 Err(Failure::Limit(format!(
-                    "the process ended: the program recursed too deeply or needed more than {limit}"
+                    "the process ended: the program recursed too deeply or needed more than {} MiB",
+                    JQ_MEMORY_BYTES_MAX >> 20
                 )))
             }
         }

@@ -339,9 +339,8 @@ def test_a_jq_process_that_has_grown_does_not_stay(broker):
         assert int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[1]) <= 32 << 10
 
 
-@pytest.mark.parametrize("mebibytes", [150, 300])
-def test_jq_processes_share_what_the_cgroup_has_left(idle, tmp_path, mebibytes):
-    """A file stands in for the cgroup, in a private mount namespace. With 150 MiB, a process has the lowest limit."""
+def start_in_cgroup(idle, tmp_path, mebibytes):
+    """A file stands in for the cgroup, in a private mount namespace."""
     require_mount_namespaces()
     if "0::" not in Path("/proc/self/cgroup").read_text():
         pytest.skip("needs cgroup v2")
@@ -352,7 +351,21 @@ def test_jq_processes_share_what_the_cgroup_has_left(idle, tmp_path, mebibytes):
     command = idle.command()
     idle.command = lambda: [*enter, *command]
     idle.start()
-    assert "that the machine or container has left" in dry_run(idle, '"x" * 230000000 | length', ", 60000")
+
+
+def test_a_slow_jq_program_does_not_hold_up_a_change_while_memory_is_short(idle, tmp_path):
+    start_in_cgroup(idle, tmp_path, 300)
+    start_endless_program(idle)
+    create(idle, "/rules", {"id": "other"} | rule("SELECT jq('. + 1', payload) AS v FROM 'other'"))
+    create(idle, "/schema_registry", {"name": "p", "type": "protobuf", "source": PROTO})
+    assert dead_letters(idle, "jq") == 0
+    idle.kill()
+
+
+@pytest.mark.parametrize("mebibytes", [150, 300])
+def test_jq_processes_share_what_the_cgroup_has_left(idle, tmp_path, mebibytes):
+    start_in_cgroup(idle, tmp_path, mebibytes)
+    assert dry_run(idle, '"x" * 50000000 | utf8bytelength', ", 60000") == '{"v": [50000000]}'
 
     names = ["a", "b", "c"]
     for name in names:
