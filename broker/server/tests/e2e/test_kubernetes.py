@@ -291,10 +291,11 @@ def test_a_mistake_in_the_configuration_stops_only_the_highest_pod_and_is_undone
 
     release.helm(*correction)
     assert until(release.stopping, "the broken pod stops", START_S, 0.2) == ["skein-2"]
+    assert "misspelt" in release.config_of("skein-2"), "a ConfigMap stays while a pod mounts it"
     release.replace("skein-2")
     assert release.config_of("skein-2") == valid
     release.helm("upgrade", CHART, "--reset-values")
-    assert len(release.read("api/v1", "configmaps")["items"]) == 1
+    assert len(release.read("api/v1", "configmaps")["items"]) == (2 if correction[0] == "rollback" else 1)
 
 
 def test_the_optional_values_are_accepted(release, tmp_path):

@@ -20,6 +20,9 @@ kind: ConfigMap
 metadata:
   name: {{ include "skein.configName" . }}
   labels: {{- include "skein.labels" . | nindent 4 }}
+  annotations:
+    # A rollback would delete it while pods still use it. The upgrade that replaces it removes this annotation.
+    helm.sh/resource-policy: keep
 immutable: true
 data:
   skein.conf: |
