@@ -303,7 +303,7 @@ pub enum ClusterCommand {
 /// Manages stored data. All commands but `backup` and `checkpoint` need a stopped broker, or a checkpoint.
 #[derive(Debug, Subcommand)]
 pub enum DataCommand {
-    /// Manage the backup archives of a running broker, and restore one at its next start
+    /// Manage the backup archives of a running broker, and restore one, which restarts it
     #[command(subcommand)]
     Backup(BackupCommand),
     /// Create a checkpoint of a running broker's data; exit code 2 on failure

@@ -127,8 +127,10 @@ impl RestorePlan {
             }
             // The other node may have had protection that the cluster lacks.
             let is_of_node = |key: &String| archived.0.get(key).is_some_and(is_for_one_node);
-            if is_empty && left_out.iter().any(|key| is_access(key) && is_of_node(key)) {
-                all = ended(archived);
+            if left_out.iter().any(|key| is_access(key) && is_of_node(key)) {
+                let mut lacking = ended(archived);
+                lacking.retain(|it| !all.contains(it));
+                all.extend(lacking);
             }
             plan.ended = all;
         }

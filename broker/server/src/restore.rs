@@ -1,7 +1,8 @@
 //! A restore that is scheduled for this start, and what a restore must know of the configuration.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::path::Path;
+use std::path::{self, Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use broker_config::{Changes, Config, FileSnapshot, Loaded, Scope};
@@ -55,10 +56,11 @@ pub(crate) fn planner(file: Option<&Path>, loaded: &Loaded) -> RestorePlanner {
 fn target(file: Option<&Path>, config: &Config) -> Result<RestoreTarget, String> {
     let written = FileSnapshot::of(file, environment()).map_err(|error| error.to_string())?;
     let (checked, started) = (written.clone(), config.clone());
-    let check = move |changes: &Changes| {
+    let check = move |changes: &Changes, new_files: &BTreeSet<PathBuf>| {
         let loaded = broker_config::load_snapshot(&checked, changes, environment());
-        let loaded = loaded.map_err(|error| error.to_string())?;
-        let mut problems = start_check::check(&loaded.config, Some(&started));
+        let mut config = loaded.map_err(|error| error.to_string())?.config;
+        skip_new_files(&mut config, new_files);
+        let mut problems = start_check::check(&config, Some(&started));
         problems.pop().map_or(Ok(()), Err)
     };
     Ok(RestoreTarget {
@@ -68,6 +70,27 @@ fn target(file: Option<&Path>, config: &Config) -> Result<RestoreTarget, String>
         is_member: is_member(config),
         check: Box::new(check),
     })
+}
+
+/// Keeps the check away from the ACL and ban files that only the restore will put into the data directory.
+fn skip_new_files(config: &mut Config, new_files: &BTreeSet<PathBuf>) {
+    let Ok(data_dir) = Path::new(&config.node.data_dir).canonicalize() else {
+        return;
+    };
+    let is_data_dir = |folder: &&Path| folder.canonicalize().is_ok_and(|it| it == data_dir);
+    let is_new = |file: &str| {
+        path::absolute(file).is_ok_and(|file| {
+            let folder = file.ancestors().find(is_data_dir);
+            let relative = folder.and_then(|it| file.strip_prefix(it).ok());
+            relative.is_some_and(|it| new_files.contains(it))
+        })
+    };
+    if is_new(&config.banned.file) {
+        config.banned.file.clear();
+    }
+    for source in &mut config.authorization.sources {
+        source.enable &= !is_new(&source.path);
+    }
 }
 
 /// Whether the node has been a member of a cluster, and still is.

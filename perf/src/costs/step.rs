@@ -38,7 +38,10 @@ pub(super) enum Step {
     Receive(u32),
     /// Nothing happens for a second.
     Idle {},
-    Restart {},
+    Restart {
+        /// The arguments of a command that schedules work for the next start. It runs just before, and is measured too.
+        after: Option<String>,
+    },
 }
 
 /// Messages between pairs of a publisher and a subscriber. Each burst arrives before the next is sent.
@@ -140,7 +143,12 @@ impl Step {
                 thread::sleep(Duration::from_secs(1));
                 Ok(())
             }),
-            Self::Restart {} => trial.rounds(1, |trial, _| trial.restart()),
+            Self::Restart { after } => trial.rounds(1, |trial, _| {
+                if let Some(arguments) = after {
+                    trial.command(arguments)?;
+                }
+                trial.restart()
+            }),
         }
     }
 
@@ -158,7 +166,7 @@ impl Step {
                 !expect.is_empty()
             }
             Self::Clients(_) | Self::Loadgen(_) | Self::Receive(_) => true,
-            Self::Idle {} | Self::Restart {} => false,
+            Self::Idle {} | Self::Restart { .. } => false,
         }
     }
 }

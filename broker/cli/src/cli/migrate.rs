@@ -44,7 +44,7 @@ pub struct ImportArguments {
     /// What is restored of an archive.
     #[command(flatten)]
     pub restore: super::RestoreArguments,
-    /// The same as `--reason lost-disk`
+    /// For an empty data directory, the same as `--reason lost-disk`
     #[arg(long, hide = true, conflicts_with = "reason")]
     pub confirm: bool,
     /// File with an API key of EMQX, `key:secret`; without one, the URL must have `key:secret@` before the host

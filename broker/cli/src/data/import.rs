@@ -42,6 +42,11 @@ pub(super) fn data_import(
     }
     let mut restored = None;
     if !arguments.restore.dry_run {
+        if arguments.confirm && !preview.is_empty {
+            let why = "the data directory has data, and its queues and passwords would be replaced; \
+                       to do that, write `--reason lost-disk` in place of `--confirm`";
+            return Err(CliError::Refused(why.to_owned()));
+        }
         if request.reason.is_none() && !preview.is_empty {
             return Err(CliError::Refused(NO_REASON.to_owned()));
         }
@@ -79,7 +84,7 @@ fn target(
         environment,
         is_member: data_dir.join("consensus").exists(),
         // This shell may lack the broker's secrets and working directory.
-        check: Box::new(|_| Ok(())),
+        check: Box::new(|_, _| Ok(())),
     })
 }
 

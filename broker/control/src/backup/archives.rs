@@ -274,13 +274,14 @@ impl Archives {
         name: &str,
         request: RestoreRequest,
         dynamic: &DynamicAccess,
+        has_sessions: bool,
     ) -> Result<RestorePreview, ArchiveError> {
         let archive = File::open(self.path(name)?).map_err(|error| failed(&error))?;
         let planner = self.planner.get().ok_or(ArchiveError::NoStore)?;
         let target = planner().map_err(ArchiveError::Refused)?;
         let maps = dynamic.maps().map_err(|error| failed(&error))?;
         let tables = Tables([0, 1, 2, 3].map(|kind| maps.get(kind).map(|it| it.table())));
-        let preview = target.preview_with(&archive, request, &tables);
+        let preview = target.preview_with(&archive, request, &tables, has_sessions);
         preview.map_err(|error| match error {
             RestoreError::Import(_) => ArchiveError::Damaged(error_chain(&error)),
             RestoreError::Io(_) => ArchiveError::Failed(error.to_string()),
@@ -368,7 +369,7 @@ mod tests {
             file: None,
             environment: Vec::new(),
             is_member: false,
-            check: Box::new(|_| Ok(())),
+            check: Box::new(|_, _| Ok(())),
         };
         let restored = restore_scheduled_archive(data_dir, || Ok(target));
         restored.expect("it is finished").is_some()

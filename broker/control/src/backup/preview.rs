@@ -25,7 +25,7 @@ pub enum RestoreReason {
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default)]
 pub struct RestoreRequest {
-    /// `None`: a lost site if a broker without run-time settings gets another's archive, and otherwise a mistake.
+    /// `None`: a lost site if a broker without run-time settings, sessions and MQTT users gets another's archive, and otherwise a mistake.
     pub reason: Option<RestoreReason>,
     /// Whether accounts, users, ACL rules, bans, tenants and access settings return to the state of the archive.
     pub include_access: bool,
@@ -65,6 +65,7 @@ pub struct RestorePreview {
     pub tenants_changed: Vec<String>,
     /// The archived sessions of removed devices and tenants, which do not return.
     pub sessions_left_out: usize,
+    pub(super) is_member: bool,
     pub(super) access: ArchivedAccess,
     /// It has seen nothing of the archive yet.
     pub(super) selection: Selection,
@@ -90,7 +91,7 @@ impl RestorePreview {
         let leaves_deleted = !self.settings.still_deleted.is_empty()
             || self.tables().iter().any(|it| it.1.still_deleted > 0);
         let offer = "To bring back deleted accounts, users, ACL rules and listeners too, add `--include-access`.";
-        (leaves_deleted && !self.restores_access()).then_some(offer)
+        (leaves_deleted && !self.restores_access() && !self.is_member).then_some(offer)
     }
 }
 

@@ -1,5 +1,7 @@
 //! The restore of an archive into a data directory, for the command line and for a starting broker alike.
 
+use core::ops::ControlFlow;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Seek as _};
 use std::path::{Path, PathBuf};
@@ -9,10 +11,11 @@ use broker_config::{
     RestorePlan, Scope, access_files,
 };
 use broker_consensus::{Entry, Values, edit_backup};
-use store_archive::Item;
+use store_archive::{Attachment, Item};
+use store_model::Family;
 use store_rocks::{
-    CLUSTER_STATE, Existing, ImportError, Imported, Inspection, KvTable, Options, RestoredState,
-    is_unconfirmed, set_unconfirmed,
+    CLUSTER_STATE, Database, Existing, ImportError, Imported, Inspection, KvTable, OpenError,
+    Options, RestoredState, is_unconfirmed, set_unconfirmed,
 };
 
 use super::archives::{HISTORY_FILE, INSTALLATION_FILE};
@@ -26,8 +29,9 @@ const SIGNS_OF_USE: [&str; 3] = ["secret", "store/records", CHANGES_FILE];
 /// Size of the cache with which the totals of tenants are written.
 const CACHE_BYTES: usize = 1 << 20;
 
-/// Finds what would keep the broker from starting with these run-time settings.
-type SettingsCheck = Box<dyn Fn(&Changes) -> Result<(), String>>;
+/// Finds what would keep the broker from starting with these run-time settings, once these files of the archive are in the data
+/// directory. Their paths are relative to it.
+type SettingsCheck = Box<dyn Fn(&Changes, &BTreeSet<PathBuf>) -> Result<(), String>>;
 
 /// The node that an archive is restored on. Its methods block.
 pub struct RestoreTarget {
@@ -79,9 +83,22 @@ impl RestoreTarget {
         archive: &File,
         request: RestoreRequest,
     ) -> Result<RestorePreview, RestoreError> {
+        use RestoreReason::{Drill, LostSite};
+        let is_for_copy = matches!(request.reason, Some(Drill | LostSite));
+        let has_sessions = is_for_copy && self.has_stored_sessions()?;
+        self.preview_stopped(archive, request, has_sessions)
+    }
+
+    /// Like [`Self::preview`], without opening the store.
+    pub(super) fn preview_stopped(
+        &self,
+        archive: &File,
+        request: RestoreRequest,
+        has_sessions: bool,
+    ) -> Result<RestorePreview, RestoreError> {
         let tables = open_tables(&self.data_dir)?;
         let tables = Tables(tables.each_ref().map(Option::as_ref));
-        self.preview_with(archive, request, &tables)
+        self.preview_with(archive, request, &tables, has_sessions)
     }
 
     /// Like [`Self::preview`], with the tables of a broker that may be running.
@@ -90,13 +107,23 @@ impl RestoreTarget {
         archive: &File,
         request: RestoreRequest,
         tables: &Tables<'_>,
+        has_sessions: bool,
     ) -> Result<RestorePreview, RestoreError> {
         store_rocks::verify(&mut from_start(archive)?)?;
-        let (found, present) = (self.inspect(archive, &mut |_| {})?, self.settings());
-        let reason = self.reason(request, found.is_foreign, present.as_ref())?;
+        let mut new_files = BTreeSet::new();
+        let found = self.inspect(archive, &mut |item| {
+            if let Item::Attachment(Attachment::File { path, .. }) = item {
+                new_files.insert(PathBuf::from(path));
+            }
+        })?;
+        new_files.retain(|path| !self.data_dir.join(path).exists());
+        let (present, user_count) = (self.settings(), tables.user_count()?);
+        let has_clients = has_sessions || user_count > 0;
+        let reason = self.reason(request, found.is_foreign, present.as_ref(), has_clients)?;
         let mode = self.mode(request, reason, found.is_foreign);
-        let restores_access = mode.access != ArchivedAccess::Ignore;
-        let (mut settings, settings_error) = match self.plan(&found, present.as_ref(), mode) {
+        let replaces_entries = self.replaces_entries(mode.access);
+        let plan = self.plan(&found, &new_files, present.as_ref(), mode);
+        let (mut settings, settings_error) = match plan {
             Ok(plan) => (plan, None),
             // The broker goes on with the settings that it has.
             Err(why) if reason == RestoreReason::Mistake => {
@@ -113,18 +140,16 @@ impl RestoreTarget {
             let remedy = if unknown { ", and pass `--config`" } else { "" };
             return Err(RestoreError::Refused(settings.unusable.join("\n") + remedy));
         }
-        if !settings.ended.is_empty()
-            && let count @ 1.. = tables.user_count()?
-        {
-            settings.ended.push(format!("stored users: {count}"));
+        if !settings.ended.is_empty() && user_count > 0 {
+            settings.ended.push(format!("stored users: {user_count}"));
         }
 
-        let selection = Selection::new(tables, restores_access)?;
+        let selection = Selection::new(tables, replaces_entries)?;
         let (mut seen, mut counted) = (selection.clone(), Ok(()));
         let mut counts = [EntryCounts::default(); 3];
         self.inspect(archive, &mut |item| {
             if seen.takes(item) && counted.is_ok() {
-                counted = tables.count(item, restores_access, &mut counts);
+                counted = tables.count(item, replaces_entries, &mut counts);
             }
         })?;
         counted?;
@@ -141,6 +166,7 @@ impl RestoreTarget {
             bans,
             tenants_changed: seen.tenants_changed,
             sessions_left_out: seen.left_out.len(),
+            is_member: self.is_member,
             access: mode.access,
             selection,
         })
@@ -157,12 +183,16 @@ impl RestoreTarget {
         preview: &RestorePreview,
     ) -> Result<Restored, RestoreError> {
         let (data_dir, former) = (&self.data_dir, self.settings().unwrap_or_default());
-        let (entries, kept) = if preview.restores_access() {
-            (Existing::Replace, Vec::new())
+        let entries = if self.replaces_entries(preview.access) {
+            Existing::Replace
+        } else {
+            Existing::Keep
+        };
+        let kept = if preview.restores_access() {
+            Vec::new()
         } else {
             let (file, environment) = (self.file.as_ref(), self.environment.clone());
-            let files = access_files(data_dir, file, &former, environment);
-            (Existing::Keep, files)
+            access_files(data_dir, file, &former, environment)
         };
         let mut withheld: Vec<&str> = kept.iter().map(String::as_str).collect();
         withheld.push(CHANGES_FILE);
@@ -249,22 +279,51 @@ impl RestoreTarget {
         is_used.then(|| Changes::read(data_dir).ok().flatten().unwrap_or_default())
     }
 
-    /// The reason of a request, unless it contradicts the data directory.
+    fn has_stored_sessions(&self) -> Result<bool, ImportError> {
+        let store = self.data_dir.join("store");
+        if !store.exists() {
+            return Ok(false);
+        }
+        let database = match Database::open_to_read(&store, Options::default()) {
+            Err(OpenError::Missing { .. }) => return Ok(false),
+            opened => opened?,
+        };
+        let mut has_sessions = false;
+        database.walk(Family::Sessions, &mut |_, _| {
+            has_sessions = true;
+            ControlFlow::Break(())
+        })?;
+        Ok(has_sessions)
+    }
+
+    /// Whether archived users, ACL rules, bans and tenants replace changed or deleted ones. In a cluster, the other nodes would
+    /// undo that.
+    fn replaces_entries(&self, access: ArchivedAccess) -> bool {
+        access != ArchivedAccess::Ignore && !self.is_member
+    }
+
+    /// The reason of a request, unless it contradicts the data directory. `has_clients` means sessions or MQTT users.
     fn reason(
         &self,
         request: RestoreRequest,
         is_foreign: bool,
         present: Option<&Changes>,
+        has_clients: bool,
     ) -> Result<RestoreReason, RestoreError> {
         use RestoreReason::{Drill, LostSite, Mistake};
+        let is_unused = !has_clients && present.is_none_or(|it| it.0.is_empty());
         let refusal = match request.reason {
-            None if is_foreign && present.is_none_or(|it| it.0.is_empty()) => return Ok(LostSite),
+            None if is_foreign && is_unused => return Ok(LostSite),
             None => return Ok(Mistake),
             Some(Mistake) if present.is_none() => {
                 "the data directory is empty, so the reason is a lost disk, a drill or a lost site"
             }
             Some(Drill | LostSite) if !is_foreign && !is_unconfirmed(&self.data_dir) => {
                 "this is the broker that has made the archive; a drill or a standby needs another data directory"
+            }
+            Some(Drill | LostSite) if has_clients && !is_unconfirmed(&self.data_dir) => {
+                "this broker has sessions or MQTT users, and may be in use; for a drill or a standby, \
+                 run `skein data import` with an empty data directory"
             }
             Some(reason) => return Ok(reason),
         };
@@ -277,8 +336,10 @@ impl RestoreTarget {
         reason: RestoreReason,
         is_foreign: bool,
     ) -> RestoreMode {
+        // A copy has the secret of the original, so the original's archives do not look foreign to it.
+        let is_own = !is_foreign && !is_unconfirmed(&self.data_dir);
         let (access, is_same_node) = match reason {
-            RestoreReason::Mistake => (ArchivedAccess::Ignore, !is_foreign),
+            RestoreReason::Mistake => (ArchivedAccess::Ignore, is_own),
             RestoreReason::LostDisk => (ArchivedAccess::Merge, true),
             RestoreReason::Drill | RestoreReason::LostSite => (ArchivedAccess::Merge, false),
         };
@@ -297,6 +358,7 @@ impl RestoreTarget {
     fn plan(
         &self,
         found: &Inspection,
+        new_files: &BTreeSet<PathBuf>,
         present: Option<&Changes>,
         mode: RestoreMode,
     ) -> Result<RestorePlan, String> {
@@ -305,7 +367,7 @@ impl RestoreTarget {
         let (file, environment) = (self.file.as_ref(), self.environment.clone());
         let plan = RestorePlan::new(file, present, &archived, mode, environment);
         if present != Some(&plan.changes) {
-            (self.check)(&plan.changes)?;
+            (self.check)(&plan.changes, new_files)?;
         }
         Ok(plan)
     }

@@ -19,10 +19,13 @@ const LINKS: [&str; 2] = ["import.skein", "import-replace.skein"];
 /// The [`RestoreRequest`] as JSON. Backups leave out hidden files.
 const REQUEST: &str = ".import.json";
 
+/// Exists from before a restore changes anything until it is finished.
+const BEGUN: &str = ".import-begun";
+
 /// Has the next start restore `archive`, also if that is deleted meanwhile.
 pub(super) fn schedule(data_dir: &Path, archive: &Path, request: RestoreRequest) -> io::Result<()> {
     clear(data_dir)?;
-    write_private(&data_dir.join(REQUEST), &serde_json::to_vec(&request)?)?;
+    write_request(data_dir, request)?;
     fs::hard_link(archive, data_dir.join(LINKS[0]))?;
     sync(data_dir)
 }
@@ -42,12 +45,14 @@ pub fn restore_scheduled_archive(
     };
     let unfinished = |error: &dyn core::error::Error| {
         format!(
-            "the restore is not finished: {}; start again to repeat it, or delete {} to start without it",
+            "the restore is not finished: {}; start again to repeat it, or delete {} to start with what is restored so far",
             error_chain(error),
             link.display()
         )
     };
     info!(code = "archive_begun", "Restoring an archive");
+    let begun = data_dir.join(BEGUN);
+    let is_repeated = begun.exists();
     let done = match restore(&target()?, &link) {
         Ok((preview, restored)) => {
             let records: u64 = restored.imported.records.iter().sum();
@@ -67,6 +72,12 @@ pub fn restore_scheduled_archive(
                 ImportError::Open(OpenError::InUse { .. }) | ImportError::State(_),
             )),
         ) => return Err(unfinished(&error)),
+        // An earlier attempt may have replaced the records, but not yet the authentication.
+        Err(error) if is_repeated => return Err(unfinished(&error)),
+        // The store has this error both before and after it replaces the records.
+        Err(error @ RestoreError::Import(ImportError::File { .. })) if begun.exists() => {
+            return Err(unfinished(&error));
+        }
         Err(error) => {
             let reason = error_chain(&error);
             error!(
@@ -84,10 +95,20 @@ fn restore(
     target: &RestoreTarget,
     link: &Path,
 ) -> Result<(RestorePreview, Restored), RestoreError> {
-    let archive = File::open(link)?;
-    let preview = target.preview(&archive, read_request(&target.data_dir))?;
+    let (archive, data_dir) = (File::open(link)?, &target.data_dir);
+    let mut request = read_request(data_dir);
+    // The running broker has counted its sessions before it accepted the request.
+    let preview = target.preview_stopped(&archive, request, false)?;
+    // A repeated restore would derive another reason from the half-restored directory.
+    request.reason = Some(preview.reason);
+    write_request(data_dir, request)?;
+    write_private(&data_dir.join(BEGUN), &[])?;
     let restored = target.restore(&archive, &preview)?;
     Ok((preview, restored))
+}
+
+fn write_request(data_dir: &Path, request: RestoreRequest) -> io::Result<()> {
+    write_private(&data_dir.join(REQUEST), &serde_json::to_vec(&request)?)
 }
 
 fn read_request(data_dir: &Path) -> RestoreRequest {
@@ -96,7 +117,7 @@ fn read_request(data_dir: &Path) -> RestoreRequest {
 }
 
 fn clear(data_dir: &Path) -> io::Result<()> {
-    for name in LINKS.into_iter().chain([REQUEST]) {
+    for name in LINKS.into_iter().chain([REQUEST, BEGUN]) {
         if let Err(error) = fs::remove_file(data_dir.join(name))
             && error.kind() != io::ErrorKind::NotFound
         {

@@ -37,7 +37,7 @@ pub(super) struct Tables<'t>(pub(super) [Option<&'t KvTable>; 4]);
 /// Sees the items of an archive in order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Selection {
-    restores_access: bool,
+    replaces_entries: bool,
     /// The client IDs of revoked devices, and the prefixes of those of removed tenants.
     removed: BTreeSet<String>,
     /// The present table of tenants.
@@ -96,7 +96,7 @@ impl Tables<'_> {
     pub(super) fn count(
         &self,
         item: &Item<'_>,
-        restores_access: bool,
+        replaces_entries: bool,
         counts: &mut [EntryCounts; 3],
     ) -> io::Result<()> {
         let &Item::Attachment(Attachment::Entry { path, key, value }) = item else {
@@ -113,8 +113,8 @@ impl Tables<'_> {
         let version = [&[KvTable::VERSION_PREFIX][..], key].concat();
         match find(key)? {
             Some(present) if present == value => {}
-            Some(_) if !restores_access => counts.kept += 1,
-            None if !restores_access && find(&version)?.is_some() => counts.still_deleted += 1,
+            Some(_) if !replaces_entries => counts.kept += 1,
+            None if !replaces_entries && find(&version)?.is_some() => counts.still_deleted += 1,
             Some(_) | None => counts.restored += 1,
         }
         Ok(())
@@ -122,10 +122,10 @@ impl Tables<'_> {
 }
 
 impl Selection {
-    pub(super) fn new(tables: &Tables<'_>, restores_access: bool) -> io::Result<Self> {
+    pub(super) fn new(tables: &Tables<'_>, replaces_entries: bool) -> io::Result<Self> {
         let [_, bans, _, tenants] = tables.0;
         let mut selection = Self {
-            restores_access,
+            replaces_entries,
             ..Self::default()
         };
         for_each_entry(bans, |_, text| {
@@ -177,7 +177,7 @@ impl Selection {
             record.map(|it| (it.limits, it.state))
         };
         if let Some(then) = plan(archived).filter(|_| is_data(key))
-            && (self.restores_access || present.is_none())
+            && (self.replaces_entries || present.is_none())
             && present.and_then(|it| plan(it)).unwrap_or_default() != then
         {
             let name = String::from_utf8_lossy(key).into_owned();
@@ -190,6 +190,13 @@ impl Selection {
     }
 
     fn takes_record(&mut self, source: &str, family: Family, key: &[u8], value: &[u8]) -> bool {
+        if !self.removed.is_empty() && matches!(family, Family::Retained | Family::Delayed) {
+            return !matches!(
+                Stored::decode(family, key, value),
+                Ok(Stored::Retained(body) | Stored::Replica(body, _) | Stored::Delayed(_, body))
+                    if self.is_of_removed_tenant(body.topic.as_str())
+            );
+        }
         let is_of_session = !self.removed.is_empty() && OF_SESSION.contains(&family);
         let Some(number) = key.first_chunk().filter(|_| is_of_session) else {
             return true;
@@ -206,6 +213,13 @@ impl Selection {
             self.left_out.insert(session.client.to_owned());
         }
         !self.skipped.contains(number)
+    }
+
+    fn is_of_removed_tenant(&self, topic: &str) -> bool {
+        let mounted = topic.strip_prefix("tenants/");
+        let parts = mounted.and_then(|it| it.split_once('/'));
+        let prefix = parts.and_then(|(name, _)| prefix_of_tenant(name.as_bytes()));
+        prefix.is_some_and(|it| self.removed.contains(&it))
     }
 
     fn is_removed(&self, client: &str) -> bool {

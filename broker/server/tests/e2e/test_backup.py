@@ -68,7 +68,8 @@ def test_an_archive_holds_all_state_and_merges_it(source, start):
     assert add(target, "eve", "other").returncode == 0
     assert add(target, "zoe", "x").returncode == 0
     shutil.copytree(source.folder / "data/archives", target.folder / "data/archives")
-    assert "skein data confirm" in restore(target, name, reason="lost-site")
+    assert api(target, "POST", "/data/import", {"filename": name, "reason": "lost_site"})[0] == 400
+    assert "skein data confirm" in restore(target, name, "--include-access")
     assert "unconfirmed copy" in run(target, "status")
     assert known(target) == known(source) | {"user zoe"}
     assert api(target, "GET", USERS)[1]["meta"]["count"] == 2
@@ -144,7 +145,8 @@ def test_an_archive_of_a_single_broker_restores_into_a_node(source, start, tmp_p
         shutil.rmtree(node.folder / "data/store")
     for other in nodes:
         other.expect_log("(?i)node|connection")
-    assert "users" in data(node, 0, "import", "--data-dir", "data", "--from", archive, "--confirm")["restored"]
+    words = ("import", "--data-dir", "data", "--from", archive, "--reason", "lost-disk")
+    assert "users" in data(node, 0, *words)["restored"]
     node.start()
     until(lambda: all(connected(it) == NODES - 1 for it in nodes), "the node is back", 30, 0.1)
     agree(nodes, state)

@@ -39,6 +39,10 @@ def sessions(broker):
     return sorted(row["clientid"] for row in ok(broker, "GET", "/clients")["data"])
 
 
+def retained(broker):
+    return sorted(row["topic"] for row in ok(broker, "GET", "/mqtt/retainer/messages")["data"])
+
+
 def connects(port):
     with RawClient((HOST, port)) as client:
         client.connect("office")
@@ -87,15 +91,21 @@ def test_a_restore_never_lowers_totals_and_names_the_tenants_that_change(broker)
     add_users([broker])
     ok(broker, "PUT", "/tenants/acme", {"limits": {"max_connections": 5}})
     leave_session(broker, "lock", **of("acme"))
+    for tenant in ("acme", "globex"):
+        client = broker.client("sign", **of(tenant))
+        assert client.publish("state", "on", 1, retain=True).code < 0x80
+        client.disconnect()
     send(2)
     file = archive(broker)
     send(3)
     ok(broker, "DELETE", "/tenants/acme")
     said = restore(broker, file.name)
     assert "tenants whose" not in said and "1 left out" in said and sessions(broker) == []
+    assert retained(broker) == ["tenants/globex/state"]
     assert "tenants whose plan or state changes: acme\n" in restore(broker, file.name, "--include-access")
     assert sessions(broker) == ["tenant:acme:lock"]
-    assert usage(broker, "globex", "messages_received") == [5]
+    assert retained(broker) == ["tenants/acme/state", "tenants/globex/state"]
+    assert usage(broker, "globex", "messages_received") == [6]
 
 
 @pytest.mark.parametrize("size", [1, pytest.param(2, marks=pytest.mark.cluster)])
@@ -122,11 +132,66 @@ def test_a_lost_disk_is_restored_into_a_broker_that_has_only_an_administrator(br
     shutil.rmtree(broker.folder / "data")
     ok(broker.start(), "POST", "/users", {"username": "ada", "password": "a long password"})
     broker.stop()
-    words = ("data", "import", "--data-dir", "data", "--from", "/dev/stdin", "--confirm")
-    subprocess.run([binary(), *words], input=content, cwd=broker.folder, check=True, timeout=20)
+    words = ("data", "import", "--data-dir", "data", "--from", "/dev/stdin")
+    options = {"input": content, "cwd": broker.folder, "timeout": 20}
+    refused = subprocess.run([binary(), *words, "--confirm"], check=False, capture_output=True, **options)
+    assert refused.returncode == 1 and b"--reason lost-disk" in refused.stderr, refused
+    subprocess.run([binary(), *words, "--reason", "lost-disk"], check=True, **options)
     assert [it["name"] for it in ok(broker.start(), "GET", "/connectors")] == ["c"]
     assert [it["username"] for it in ok(broker, "GET", "/users")] == ["ada"]
     assert "unconfirmed" not in run(broker, "status")
+
+
+def test_a_drill_is_refused_on_a_broker_that_is_in_use(start):
+    file, broker = archive(start()), start()
+    leave_session(broker, "device")
+    shutil.copytree(file.parent, broker.folder / "data/archives")
+    assert "empty data directory" in attempt(broker, "backup", "restore", file.name, "--reason", "drill").stderr
+    broker.kill()
+    assert "empty data directory" in attempt(broker, *importing(file, "lost-site")).stderr
+    assert "unconfirmed" not in run(broker.start(), "status")
+
+
+def test_settings_may_name_files_that_the_archive_brings(start):
+    first, second = start(), start()
+    (first.folder / "data/acl").write_text("allow all\n")
+    ok(first, "PUT", "/configs", {"authorization.sources": [{"type": "file", "path": "data/acl"}]})
+    file = archive(first)
+    shutil.copytree(file.parent, second.folder / "data/archives")
+    restore(second, file.name, reason="lost-disk")
+    assert [it["type"] for it in ok(second, "GET", "/authorization/sources")["sources"]] == ["file"]
+
+
+def test_a_restore_that_has_begun_is_never_dropped(broker):
+    broker.stop()
+    link = broker.folder / "data/import.skein"
+    link.write_bytes(b"damaged")
+    (broker.folder / "data/.import-begun").touch()
+    ran = broker.cli("run", "--config", str(broker.config_file()))
+    assert ran.returncode != 0 and "the restore is not finished" in ran.stdout + ran.stderr and link.exists(), ran
+    link.unlink()
+    broker.start()
+
+
+def test_a_request_of_0_7_0_replaces_no_password(start):
+    first, second = start(USERS), start(USERS)
+    for broker, password in ((first, "old"), (second, "new")):
+        ok(broker, "POST", f"{AUTHENTICATOR}/users", {"user_id": "u", "password": password})
+    second.stop()
+    shutil.copy(archive(first), second.folder / "data/import.skein")
+    second.start().client("c", username="u", password="new")
+    assert "archive_read" in second.log()
+
+
+@pytest.mark.cluster
+def test_the_preview_on_a_cluster_node_promises_no_deleted_entry(start, tmp_path, idle):
+    node = form(start, tmp_path, idle, shards=(1, 1))[0]
+    ok(node, "POST", "/banned", {"as": "clientid", "who": "gone"})
+    file = archive(node)
+    ok(node, "DELETE", "/banned/clientid/gone")
+    for flags in ((), ("--include-access",)):
+        said = run(node, "data", "backup", "restore", file.name, "--dry-run", *flags)
+        assert "bans: 1 still deleted" in said and "add `--include-access`" not in said
 
 
 @pytest.mark.core

@@ -7,7 +7,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use broker_control::{
-    Archive, ArchiveError, BrokerHandle, EntryCounts, RestorePreview, RestoreReason,
+    Archive, ArchiveError, BrokerHandle, EntryCounts, MemberState, RestorePreview, RestoreReason,
     RestoreRequest, UNCONFIRMED,
 };
 use futures_lite::stream;
@@ -104,7 +104,8 @@ pub(crate) struct ChosenArchive {
     include_access: Option<bool>,
     /// Only report what would return
     dry_run: Option<bool>,
-    /// In place of `reason`: `lost_site` if a broker without run-time settings gets another's archive, and otherwise `mistake`
+    /// In place of `reason`: `lost_site` if a broker without run-time settings, sessions and MQTT users gets another's archive, and
+    /// otherwise `mistake`
     discard_newer: Option<bool>,
 }
 
@@ -349,7 +350,16 @@ pub(crate) async fn confirm_copy(broker: BrokerHandle) -> Result<Response, Probl
     let delay = broker.confirm_copy().await?;
     let delay =
         delay.ok_or_else(|| Problem::not_found("this broker is not an unconfirmed copy"))?;
-    let message = "confirmed: the broker restarts, and then connects to outside systems".to_owned();
+    let mut message =
+        "confirmed: the broker restarts, and then connects to outside systems".to_owned();
+    let members = broker.cluster().map_or_default(|it| it.members);
+    for member in members.iter().filter(|it| it.state == MemberState::Down) {
+        message.extend([
+            "\nnode ",
+            &*member.name,
+            " is down: run `skein data confirm` on it too, when it is back",
+        ]);
+    }
     let body = Json(CopyConfirmed { message });
     Ok((StatusCode::ACCEPTED, Extension(delay), body).into_response())
 }

@@ -99,9 +99,12 @@ impl BrokerHandle {
         name: String,
         request: RestoreRequest,
     ) -> Result<RestorePreview, ArchiveError> {
+        let has_sessions = self.snapshot().await.gauges().sessions > 0;
         self.with_disk(move |shared| {
             let dynamic = &shared.access.dynamic;
-            shared.archives.preview(&name, request, dynamic)
+            shared
+                .archives
+                .preview(&name, request, dynamic, has_sessions)
         })
         .await
     }

@@ -77,6 +77,11 @@ function restore(filename: string) {
                 <b>{title}:</b> {items.join(", ")}
               </div>
             ))}
+          <div>
+            {t(
+              "Streams and queues keep their messages. If restored settings remove one or lower its limits, an alarm is raised, and the messages are deleted after 24 hours.",
+            )}
+          </div>
         </>,
       );
       await api.POST("/data/import", { body });
