@@ -135,7 +135,7 @@ def test_a_lost_disk_is_restored_into_a_broker_that_has_only_an_administrator(br
     words = ("data", "import", "--data-dir", "data", "--from", "/dev/stdin")
     options = {"input": content, "cwd": broker.folder, "timeout": 20}
     refused = subprocess.run([binary(), *words, "--confirm"], check=False, capture_output=True, **options)
-    assert refused.returncode == 1 and b"--reason lost-disk" in refused.stderr, refused
+    assert refused.returncode == 2 and b"--reason lost-disk" in refused.stderr, refused
     subprocess.run([binary(), *words, "--reason", "lost-disk"], check=True, **options)
     assert [it["name"] for it in ok(broker.start(), "GET", "/connectors")] == ["c"]
     assert [it["username"] for it in ok(broker, "GET", "/users")] == ["ada"]
@@ -179,7 +179,7 @@ def test_a_request_of_0_7_0_replaces_no_password(start):
         ok(broker, "POST", f"{AUTHENTICATOR}/users", {"user_id": "u", "password": password})
     second.stop()
     shutil.copy(archive(first), second.folder / "data/import.skein")
-    second.start().client("c", username="u", password="new")
+    second.start().client("c", user="u", password=b"new")
     assert "archive_read" in second.log()
 
 
