@@ -1,0 +1,1 @@
+import "../../assets/index-Dw8LizfL.js";

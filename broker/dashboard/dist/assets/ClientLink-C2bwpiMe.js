@@ -1,0 +1,1 @@
+import{i,y as t}from"./react-CnMgdai3.js";import{ct as n}from"./states-C520iMZJ.js";var r=t(),e=({id:t=``,tab:e,label:a=t})=>r.jsx(i,{to:n`/clients/detail?id=${t}`+(e?`&tab=${e}`:``),title:t,children:a}),a=({proto_name:i=`MQTT`,proto_ver:t=0})=>[`MQTT`,`MQIsdp`].includes(i)?{3:`MQTT 3.1`,4:`MQTT 3.1.1`,5:`MQTT 5`}[t]:i;export{a as n,e as t};

@@ -1,0 +1,2 @@
+import{Jt as e,ot as t}from"./states-C520iMZJ.js";async function n(n,r,i){let a=(await t(n,r)).body?.pipeThrough(new TextDecoderStream).getReader(),o=``;for(let t=await a?.read();t&&!t.done;t=await a?.read()){let n=(o+t.value).split(`
+`);o=n.pop()??``,i(n.filter(e=>e.trim()).map(t=>e(t)))}}export{n as t};
