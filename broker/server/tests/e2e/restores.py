@@ -1,6 +1,21 @@
-"""Restores an archive on a running broker."""
+"""Makes and restores archives on a running broker."""
 
+from bridges import ok
 from broker import Broker, until
+from commands import run
+
+AUTHENTICATOR = "/authentication/password_based:built_in_database"
+
+
+def archive(broker):
+    return broker.folder / "data/archives" / ok(broker, "POST", "/data/export")["filename"]
+
+
+def confirm(nodes):
+    run(nodes[0], "data", "confirm")
+    until(
+        lambda: all("broker_ready" in it.log().partition("copy_confirmed")[2] for it in nodes), "all restart", 60, 0.1
+    )
 
 
 def restore(broker: Broker, name: str, *flags: str, reason: str = "mistake") -> str:

@@ -18,6 +18,7 @@ import transports
 import wire
 from broker import HOST, binary, until
 from restores import restore
+from commands import run
 
 pytestmark = [pytest.mark.skein, pytest.mark.management]
 
@@ -29,13 +30,6 @@ def api(broker, method, path, body=None, key=None):
     except urllib.error.HTTPError as error:
         return error.code, json.loads(error.read())
     return 200, json.loads(said) if said else None
-
-
-def run(broker, *arguments):
-    """What a command says, and that it ended well."""
-    ran = broker.cli(*arguments, "--config", str(broker.config_file()))
-    assert (ran.returncode, ran.stderr) == (0, ""), ran
-    return ran.stdout
 
 
 @pytest.mark.core

@@ -10,11 +10,10 @@ from backends import Http
 from bridges import action, alarms, await_status, call, connector, ok, rule, source
 from broker import HOST, free_port, until
 from replicated import PEER_WARNINGS, connected, form, start_all, status, wait_until_settled
-from restores import restore
+from restores import AUTHENTICATOR, archive, confirm, restore
 
 pytestmark = [pytest.mark.skein, pytest.mark.storage]
 
-AUTHENTICATOR = "/authentication/password_based:built_in_database"
 SOURCE = "/authorization/sources/built_in_database"
 ACCESS = {
     "authentication": [{"backend": "built_in_database"}],
@@ -33,10 +32,6 @@ def skein(broker, *words):
     ran = broker.cli(*words, "--config", str(broker.config_file()))
     assert ran.returncode == 0, ran
     return ran.stdout
-
-
-def archive(broker):
-    return broker.folder / "data/archives" / ok(broker, "POST", "/data/export")["filename"]
 
 
 def admits(broker, user, password):
@@ -106,13 +101,6 @@ def forward_wills(broker, office):
 
 def payloads(office):
     return [fields["payload"] for path, _, fields in office.asked if path == "/status"]
-
-
-def confirm(nodes):
-    skein(nodes[0], "data", "confirm")
-    until(
-        lambda: all("broker_ready" in it.log().partition("copy_confirmed")[2] for it in nodes), "all restart", 60, 0.1
-    )
 
 
 def test_a_copy_reaches_no_outside_system_until_it_is_confirmed(start, idle, office):

@@ -2,17 +2,16 @@
 
 import pytest
 
-import test_bridge_http
+import http_target
 from bridges import alarms, await_metrics
 from broker import until
+from http_target import ACTION, bridge, publish
 from replicated import form, start_all, wait_until_settled
 from test_backup import data
-from test_bridge_dead_letters import publish
-from test_bridge_http import ACTION, bridge
 from test_persistence import again, end
 
 pytestmark = [pytest.mark.skein, pytest.mark.integration]
-target = test_bridge_http.target
+target = http_target.target
 
 ALARM = "store_damaged/records"
 WARNINGS = "damaged|quarantin|rewrit|bridge_down|http:[ac]|partitions_under_replicated"

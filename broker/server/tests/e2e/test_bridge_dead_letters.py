@@ -6,34 +6,21 @@ import shutil
 
 import pytest
 
-import test_bridge_http
+import http_target
 from bridges import CONFIRMED, QUICK, action, alarms, await_metrics, await_status, call, connector, ok, rule
 from broker import until
+from http_target import ACTION, SELECT, bridge, publish, reject_bad
 from restores import restore
 from test_api import api, run
-from test_bridge_http import ACTION, SELECT, bridge
 from test_persistence import again
 from test_queues import wait_for_alarm
 
 pytestmark = [pytest.mark.skein, pytest.mark.integration]
-target = test_bridge_http.target
+target = http_target.target
 
 LETTERS = f"{ACTION}/dead_letters"
 ALARM = "dead_letters:http:a"
 REASON = "HTTP 400 Bad Request: my reason"
-
-
-def reject_bad(broker, target, options=None):
-    """Starts an action whose target rejects the payloads that begin with `bad`."""
-    broker.expect_log("action_failed|dead_letters|action:http:a")
-    target.status = lambda request: 400 if request.body.startswith(b"bad") else 200
-    target.start()
-    bridge(broker, target, options=options)
-
-
-def publish(broker, *payloads):
-    with broker.client("c") as client:
-        client.publish_many(("t/1", payload) for payload in payloads)
 
 
 def payloads(broker):

@@ -10,15 +10,9 @@ from bridges import ok
 from broker import HOST, Broker, free_port, until
 from raw import Closed, RawClient
 from test_api import api, run
+from commands import LIMIT, value
 
 pytestmark = [pytest.mark.skein, pytest.mark.management]
-LIMIT = "listeners.tcp.default.max_connections"
-
-
-def value(broker, key):
-    """What holds, and who said so."""
-    found = next(row for row in api(broker, "GET", "/configs")[1] if row["key"] == key)
-    return found["value"], found["origin"]["kind"]
 
 
 @pytest.mark.core

@@ -4,9 +4,10 @@ import signal
 
 import pytest
 
+from bridges import ok
 from broker import until
+from commands import run
 from replicated import SMALL, collect, connect, form, lose, start_all, store_session, suspend, wait_until_replicated
-from test_api import api, run
 
 pytestmark = [pytest.mark.skein, pytest.mark.cluster]
 
@@ -40,7 +41,7 @@ def test_each_of_two_nodes_hands_over_and_rejoins(pair):
         stopped.stop()
         assert HANDED_OVER in stopped.log()
         # Both need a majority and a commit, and neither is repeated.
-        assert api(other, "PUT", "/configs", {"mqtt.max_inflight": 20 + index})[0] == 200
+        ok(other, "PUT", "/configs", {"mqtt.max_inflight": 20 + index})
         assert other.client().publish(f"state/{index}", "kept", 1, retain=True).code in (0, 0x10)
         publish(other, f"alone-{index}")
         assert other.ready()

@@ -4,28 +4,11 @@ import pytest
 
 from bridges import call, ok
 from broker import HOST, until
+from commands import ACCESS, RULE, config, versions
 from replicated import form
 
 pytestmark = [pytest.mark.skein, pytest.mark.management]
-ACCESS = """
-authentication = [{ backend = built_in_database }]
-authorization.sources = [{ type = built_in_database }]
-"""
 OPEN = "authentication = []\nauthorization.sources = []"
-RULE = """rule_engine.rules.r { sql = "SELECT * FROM \\"t\\"", actions = [] }\n"""
-
-
-def config(broker, command, text, *options, code=0, environment=None):
-    """Runs `skein config` with a file of this text, as from another machine."""
-    (broker.folder / "fleet.conf").write_text(text)
-    remote = ("--url", f"http://{HOST}:{broker.api_port}", "--key", "data/api.key")
-    ran = broker.cli("config", command, "fleet.conf", *options, *remote, environment=environment)
-    assert ran.returncode == code, ran.stdout + ran.stderr
-    return ran.stdout + ran.stderr
-
-
-def versions(broker):
-    return len(ok(broker, "GET", "/config/history"))
 
 
 def differing(broker):

@@ -8,6 +8,7 @@ import pytest
 
 from bridges import OPEN_ACCESS, call, ok
 from broker import HOST, free_port, until
+from commands import ACCESS, RULE, config, versions
 from replicated import (
     PEER_WARNINGS,
     PERSISTENT,
@@ -18,7 +19,6 @@ from replicated import (
     start_all,
     wait_until_settled,
 )
-from test_config_apply import ACCESS, RULE, config, versions
 
 pytestmark = [pytest.mark.skein, pytest.mark.management]
 NOT_AUTHORIZED = 0x87

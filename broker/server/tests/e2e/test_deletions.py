@@ -2,15 +2,14 @@
 
 import pytest
 
-import test_bridge_http
+import http_target
 from bridges import CONFIRMED, QUICK, await_metrics, call, ok, rule
+from commands import run
+from http_target import ACTION, bridge, publish, reject_bad
 from streams import await_stats, declare, fill, numbers, stored
-from test_api import run
-from test_bridge_dead_letters import publish, reject_bad
-from test_bridge_http import ACTION, bridge
 
 pytestmark = [pytest.mark.skein, pytest.mark.integration]
-target = test_bridge_http.target
+target = http_target.target
 
 
 def refused(broker, *arguments) -> str:

@@ -4,18 +4,18 @@ import re
 
 import pytest
 
-import test_bridge_http
+import http_target
 from bridges import CONFIRMED, await_metrics, ok
 from broker import Broker, until
+from http_target import ACTION, bridge, publish, reject_bad
 from restores import restore
 from streams import declare, fill
 from test_api import run
-from test_bridge_dead_letters import LETTERS, publish, reject_bad
-from test_bridge_http import ACTION, bridge
+from test_bridge_dead_letters import LETTERS
 from test_queues import offline, wait_for_alarm
 
 pytestmark = [pytest.mark.skein, pytest.mark.storage]
-target = test_bridge_http.target
+target = http_target.target
 
 
 def await_discards(broker: Broker, **expected: tuple[int, list[str]]) -> None:

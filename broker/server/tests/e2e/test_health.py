@@ -4,16 +4,17 @@ from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
-import test_bridge_http
+import http_target
 import wire
 from bridges import ok
+from http_target import publish, reject_bad
 from test_access_preview import SOURCES, allow, preview
 from test_api import run
-from test_bridge_dead_letters import REASON, publish, reject_bad
+from test_bridge_dead_letters import REASON
 from test_queues import wait_for_alarm
 
 pytestmark = [pytest.mark.skein, pytest.mark.management]
-target = test_bridge_http.target
+target = http_target.target
 
 
 def alarm(broker, name):

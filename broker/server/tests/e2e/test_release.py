@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+import http_target
 import old_cluster
-import test_bridge_http
 import wire
 from broker import HOST, Broker
 from installation import installed_broker
@@ -19,7 +19,7 @@ from test_package import ROOT, run
 from test_stored_formats import assert_filled, assert_level_2_records, assert_level_4_records, fill, standalone
 
 pytestmark = [pytest.mark.skein, pytest.mark.packages]
-target = test_bridge_http.target
+target = http_target.target
 VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 ELF_MACHINES = {"x86_64": "X86-64", "aarch64": "AArch64"}

@@ -2,16 +2,16 @@
 
 import pytest
 
-import test_bridge_http
+import http_target
 from bridges import CONFIRMED, action, await_metrics, call, connector, ok, rule
 from broker import HOST, free_port, until
+from http_target import ACTION, SELECT, bridge, reject_bad
 from replicated import client_led_by, connect, form, lose
 from test_api import run
-from test_bridge_dead_letters import LETTERS, payloads, reject_bad
-from test_bridge_http import ACTION, SELECT, bridge
+from test_bridge_dead_letters import LETTERS, payloads
 
 pytestmark = [pytest.mark.skein, pytest.mark.cluster]
-target = test_bridge_http.target
+target = http_target.target
 
 QUOTA_EXCEEDED = 0x97
 

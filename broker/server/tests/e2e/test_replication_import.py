@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+import http_target
 import old_cluster
-import test_bridge_http
 import wire
 from bridges import ok
 from broker import HOST, free_port, until
@@ -33,7 +33,7 @@ from test_persistence import end
 from test_replication_recovery import wait_for_recovery
 
 pytestmark = [pytest.mark.skein, pytest.mark.cluster]
-target = test_bridge_http.target
+target = http_target.target
 
 
 def wait_until_imported(nodes):

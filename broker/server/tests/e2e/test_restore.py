@@ -8,13 +8,11 @@ import pytest
 
 from bridges import call, connector, ok
 from broker import HOST, Broker, binary, free_port, until
+from commands import LIMIT, run, value
 from raw import RawClient
 from replicated import PEER_WARNINGS, PERSISTENT, form, start_all, wait_until_settled
-from restores import restore
-from test_api import run
-from test_backup_safety import AUTHENTICATOR, archive, confirm
-from test_changes import LIMIT, value
-from test_tenant_usage import ISOLATED, add_users, of, usage
+from restores import AUTHENTICATOR, archive, confirm, restore
+from tenant_users import ISOLATED, add_users, of, usage
 
 pytestmark = [pytest.mark.skein, pytest.mark.storage]
 OFFICE = "listeners.tcp.office.bind"

@@ -13,10 +13,10 @@ import test_gateway_datagrams as mqttsn
 import wire
 from bridges import action, alarms, await_status, connector, ok, rule
 from broker import HOST, free_port, until
+from http_target import target  # noqa: F401
 from raw import RawClient
 from replicated import PERSISTENT, client_led_by, form
 from test_api import run
-from test_bridge_http import target  # noqa: F401
 from test_tls_certificates import P256, Authority, connects
 
 pytestmark = [pytest.mark.skein, pytest.mark.access]

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
+import http_target
 import old_cluster
-import test_bridge_http
 import wire
 from bridges import await_metrics, ok, republish, rule
 from broker import HOST, Broker, free_port, until
@@ -23,7 +23,7 @@ from test_backup import data
 from test_replication_import import drain
 
 pytestmark = [pytest.mark.skein, pytest.mark.storage]
-target = test_bridge_http.target
+target = http_target.target
 BEFORE_LEVEL_4 = ["0.3.0", "0.4.0", "0.5.0", "0.6.0"]
 RELEASES = [*BEFORE_LEVEL_4, "0.7.0"]
 # Enough messages for a topic index.

@@ -11,10 +11,10 @@ import pytest
 import wire
 from bridges import CONFIRMED, action, call, connector, ok, republish, rule
 from broker import until
+from http_target import target  # noqa: F401
 from restores import restore
 from streams import await_stats, declare, fill, numbers, stored, subscriber
 from test_api import api, run
-from test_bridge_http import target  # noqa: F401
 from test_first_day import PAGE, paste  # noqa: F401
 from test_persistence import again
 from test_session import kept

@@ -9,16 +9,10 @@ import pytest
 import wire
 from broker import until
 from replicated import connect, form, lose, wait_until_replicated
+from tenant_users import ISOLATED, USERS, add_users, of, usage
 
 pytestmark = [pytest.mark.skein, pytest.mark.access]
 BANNED, QUOTA_EXCEEDED = 0x8A, 0x97
-USERS = "/authentication/password_based:built_in_database/users"
-ISOLATED = {
-    "mqtt.client_attrs_init": [{"set_as_attr": "tenant", "expression": "nth(1, regex_extract(username, '^([^-]+)-'))"}],
-    "tenants.attribute": "tenant",
-    "tenants.isolate": True,
-    "authentication": [{"backend": "built_in_database"}],
-}
 
 
 def api(node, method, path, body=None, key=None):
@@ -26,22 +20,6 @@ def api(node, method, path, body=None, key=None):
         return json.loads(node.ask(method, f"/api/v5{path}", body, key, timeout=60) or "{}")
     except urllib.error.HTTPError as error:
         return json.loads(error.read())
-
-
-def of(tenant):
-    return {"user": f"{tenant}-1", "password": b"x"}
-
-
-def add_users(nodes):
-    for tenant in ("acme", "globex"):
-        api(nodes[0], "POST", USERS, {"user_id": f"{tenant}-1", "password": "x"})
-    for node in nodes:
-        until(lambda node=node: len(api(node, "GET", USERS)["data"]) == 2, "the users are replicated")
-
-
-def usage(node, tenant, *fields):
-    found = api(node, "GET", f"/tenants/{tenant}").get("usage", {})
-    return [found.get(field) for field in fields]
 
 
 def names(node):

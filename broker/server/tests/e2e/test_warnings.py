@@ -3,7 +3,7 @@
 import pytest
 
 from bridges import ok
-from test_config_apply import config
+from commands import config
 
 pytestmark = [pytest.mark.skein, pytest.mark.management]
 
