@@ -438,13 +438,16 @@ def test_a_revocation_reaches_nodes_that_cannot_apply_another_change(start, tmp_
     change = {"old_pwd": PASSWORD, "new_pwd": PASSWORD * 2}
     token = login(nodes[1], "vic")
     assert call_with_token(nodes[1], token, "POST", "/users/vic/change_pwd?node=n1", change)[0] == 204
-    (nodes[0].folder / "password").write_text("x")
-    ok(
-        nodes[0],
-        "POST",
-        "/connectors",
-        {"type": "mqtt", "name": "c", "server": closed, "username": "u", "password": "file://password"},
-    )
+    # A live node would refuse the change, so each is down when it is made.
+    for absent, name in [(1, "c"), (2, "d")]:
+        for node in nodes:
+            if node is not nodes[absent]:
+                (node.folder / name).write_text("x")
+        assert nodes[absent].terminate() == 0
+        connector = {"type": "mqtt", "name": name, "server": closed, "username": "u", "password": f"file://{name}"}
+        ok(nodes[0], "POST", "/connectors", connector)
+        nodes[absent].start()
+        until(lambda node=nodes[absent]: "config_not_applied" in node.log(), "it has failed to apply it", 30)
     ok(nodes[0], "DELETE", "/api_key/first")
     ok(nodes[1], "DELETE", "/api_key/second")
     ok(nodes[0], "DELETE", "/users/vic")
