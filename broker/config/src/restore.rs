@@ -118,22 +118,23 @@ impl RestorePlan {
         let is_deleted =
             |key: &&String| value_at(&after, key).is_null() && !value_at(&then, key).is_null();
         plan.still_deleted = plan.kept.iter().filter(is_deleted).cloned().collect();
-        if mode.access != ArchivedAccess::Ignore {
-            let ended = |from: &Changes| ended_between(own, from, &plan.changes, &environment);
-            let mut keys = plan.restored.iter().chain(&plan.removed);
-            let mut all = Vec::new();
-            if !is_empty && keys.any(|key| is_access(key)) {
-                all = ended(present);
-            }
-            // The other node may have had protection that the cluster lacks.
-            let is_of_node = |key: &String| archived.0.get(key).is_some_and(is_for_one_node);
-            if left_out.iter().any(|key| is_access(key) && is_of_node(key)) {
-                let mut lacking = ended(archived);
-                lacking.retain(|it| !all.contains(it));
-                all.extend(lacking);
-            }
-            plan.ended = all;
+        let takes_access = mode.access != ArchivedAccess::Ignore;
+        let ended = |from: &Changes| ended_between(own, from, &plan.changes, &environment);
+        // A connector has the switch for its TLS.
+        let may_end =
+            |key: &String| takes_access && is_access(key) || is_at_or_below(key, "connectors");
+        let mut all = Vec::new();
+        if !is_empty && plan.restored.iter().chain(&plan.removed).any(may_end) {
+            all = ended(present);
         }
+        // The other node may have had protection that the cluster lacks.
+        let is_of_node = |key: &String| archived.0.get(key).is_some_and(is_for_one_node);
+        if takes_access && left_out.iter().any(|key| is_access(key) && is_of_node(key)) {
+            let mut lacking = ended(archived);
+            lacking.retain(|it| !all.contains(it));
+            all.extend(lacking);
+        }
+        plan.ended = all;
         plan.left_out = left_out;
         plan.outside = outside_systems(&after);
         plan.unusable = unusable_addresses(&before, &after, file.is_some());

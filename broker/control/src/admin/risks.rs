@@ -55,7 +55,9 @@ impl Risks {
     pub(crate) fn add_unknown(&mut self, node: &str) {
         if !self.deleted.is_empty() {
             let deleted = self.deleted.join(", ");
-            let line = format!("node {node} has not answered, and may have messages of {deleted}");
+            let line = format!(
+                "node {node} has not reported its messages, and may have some of {deleted}"
+            );
             self.discards.push(line);
         }
     }

@@ -2,13 +2,13 @@
 
 use core::ops::ControlFlow;
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufReader, Seek as _};
 use std::path::{Path, PathBuf};
 
 use broker_config::{
-    ArchivedAccess, CHANGES_FILE, Change, Changes, FileSnapshot, PROTECTION_FILE, RestoreMode,
-    RestorePlan, Scope, access_files,
+    ArchivedAccess, CHANGES_FILE, Change, Changes, FileSnapshot, PROTECTION_FILE, Protection,
+    RestoreMode, RestorePlan, Scope, access_files, load_snapshot,
 };
 use broker_consensus::{Entry, Values, edit_backup};
 use store_archive::{Attachment, Item};
@@ -209,12 +209,12 @@ impl RestoreTarget {
             &withheld,
             &mut |item| selection.takes(item),
         )?;
-        // Before the settings, because a repeated restore would not see what they have ended.
-        let protection = data_dir.join(PROTECTION_FILE);
-        if !preview.settings.ended.is_empty() && protection.exists() {
-            fs::remove_file(protection).map_err(ImportError::State)?;
-        }
         let changes = &preview.settings.changes;
+        // Before the settings, because a repeated restore would not see what they have ended.
+        if !preview.settings.ended.is_empty() {
+            let recorded = self.record_ended(&former, changes);
+            recorded.map_err(ImportError::State)?;
+        }
         if *changes != former {
             let written =
                 write_private(&data_dir.join(CHANGES_FILE), changes.to_string().as_bytes());
@@ -228,6 +228,21 @@ impl RestoreTarget {
             state,
             former,
         })
+    }
+
+    /// Removes what these settings end from the record of the last protection. The start still notices what the file omits.
+    fn record_ended(&self, before: &Changes, after: &Changes) -> io::Result<()> {
+        let file = self.file.clone().unwrap_or_default();
+        let load = |changes| load_snapshot(&file, changes, self.environment.clone());
+        let (Ok(before), Ok(after)) = (load(before), load(after)) else {
+            return Ok(());
+        };
+        let ended = &Protection::of(&before.config).0 - &Protection::of(&after.config).0;
+        let kept = Protection(&Protection::read(&self.data_dir).0 - &ended);
+        write_private(
+            &self.data_dir.join(PROTECTION_FILE),
+            kept.to_string().as_bytes(),
+        )
     }
 
     /// Adapts what the store has restored to this node.

@@ -128,6 +128,8 @@ impl Node {
                     "authorization",
                     format!("Basic {}", STANDARD.encode(key.trim())),
                 )
+                // A rule is also deleted while a node is down, which needs confirmation.
+                .header("skein-confirm", "open-access")
                 .header("content-type", "application/json");
             let config = Agent::config_builder()
                 .proxy(None)

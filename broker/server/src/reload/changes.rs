@@ -164,7 +164,10 @@ pub(super) fn omitted_node_keys(started: &[Effective], read: &[Effective]) -> Op
         .filter(|key| {
             let [before, after] = [started, read].map(|all| all.iter().find(|it| it.path == *key));
             before.zip(after).is_some_and(|(before, after)| {
-                after.origin == Origin::Default && after.text != before.text
+                matches!(
+                    (&before.origin, &after.origin),
+                    (Origin::File { .. }, Origin::Default)
+                ) && after.text != before.text
             })
         });
     listed(&omitted.map(|key| format!("`{key}`")).collect::<Vec<_>>())

@@ -209,7 +209,7 @@ def test_a_node_that_is_new_or_was_down_restarts_to_isolate_tenants(start, tmp_p
     text = ISOLATED + f'authentication = [{{ file = "{users}" }}]\n'
     nodes[2].stop()
     assert "restart of n0, n1" in config(nodes[0], "apply", text + RULE)
-    assert "node n2 has not answered, and may have messages of rule r" in config(
+    assert "node n2 has not reported its messages, and may have some of rule r" in config(
         nodes[0], "apply", text, "--prune", code=1
     )
     assert "restart of n0, n1" in config(nodes[0], "diff", text, code=1)

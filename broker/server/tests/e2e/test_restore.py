@@ -77,6 +77,30 @@ def test_a_restore_that_ends_authentication_needs_confirmation(broker):
     assert b"protection.json" not in archive(broker).read_bytes()
 
 
+def test_a_restore_that_ends_the_tls_of_a_connector_needs_confirmation(broker):
+    broker.expect_log("settings_replaced")
+    key, plain = "connectors.mqtt.c", {"server": f"{HOST}:{free_port()}", "enable": False}
+    ok(broker, "PUT", "/configs", {key: plain})
+    file = archive(broker)
+    ok(broker, "PUT", "/configs", {key: plain | {"ssl": {"enable": True}}})
+    refused = attempt(broker, "backup", "restore", file.name, "--reason", "mistake")
+    assert "ssl.enable` is turned off" in refused.stderr and "--yes" in refused.stderr, refused
+    restore(broker, file.name, "--yes")
+    assert "ssl" not in value(broker, key)[0]
+
+
+def test_a_confirmed_restore_confirms_no_omission_in_the_file(start):
+    broker = start(text="authorization.sources = [{ type = built_in_database }]")
+    file = archive(broker)
+    ok(broker, "PUT", "/configs", USERS)
+    broker.stop()
+    broker.text = ""
+    imported = attempt(broker, *importing(file, "mistake"), "--include-access", "--yes")
+    assert imported.returncode == 0, imported
+    refused = broker.cli("run", "--config", str(broker.config_file()))
+    assert "`authorization.sources` is left out" in refused.stderr and "`authentication`" not in refused.stderr, refused
+
+
 @pytest.mark.config(ISOLATED)
 def test_a_restore_never_lowers_totals_and_names_the_tenants_that_change(broker):
     def send(count):
