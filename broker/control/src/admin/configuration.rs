@@ -310,7 +310,12 @@ async fn change_cluster(
             return Ok(Changed { message, ..changed });
         }
         match commit(shared, consensus, (&latest, values), change).await {
-            Ok(result) => break (result?, answers),
+            Ok(Ok(committed)) => break (committed, answers),
+            Ok(Err(refusal)) => {
+                drop(changing);
+                await_latest((shared, cluster)).await;
+                return Err(refusal);
+            }
             Err(ProposeError::Outdated) if started.elapsed() < CONTENTION_TIMEOUT => {
                 latest = consensus.latest().await.map_err(unavailable)?;
             }
@@ -381,7 +386,7 @@ async fn undo(
         ..ConfigChange::default()
     };
     let (changing, started) = (shared.configuration.changing.lock().await, Instant::now());
-    let applied = loop {
+    loop {
         let latest = cluster.consensus.latest().await.ok()?;
         let history = latest.state.history();
         let mut keys = Vec::new();
@@ -409,20 +414,26 @@ async fn undo(
         }
         match commit(shared, &cluster.consensus, (&latest, values), &undo).await {
             Err(ProposeError::Outdated) if started.elapsed() < CONTENTION_TIMEOUT => {}
-            result => break result.ok()?.ok()?.0,
+            Ok(Ok(_)) => break,
+            Ok(Err(_)) | Err(_) => return None,
         }
-    };
+    }
     drop(changing);
-    // The reply follows when the others have their former values too.
-    let members = cluster
-        .view()
-        .members
-        .into_iter()
-        .filter(MemberView::is_expected);
-    let members = members.map(|it| (it, Answer::Unknown)).collect();
-    let (undone, _) =
-        confirmation::outcome((shared, cluster), Some(&applied), &undo, members).await;
-    Some(!undone.is_partial)
+    Some(await_latest((shared, cluster)).await)
+}
+
+/// Waits until the other nodes have applied the latest version, such as one that undoes a change. Returns whether all live ones have.
+async fn await_latest((shared, cluster): (&Shared, &Cluster)) -> bool {
+    let Ok(latest) = cluster.consensus.latest().await else {
+        return false;
+    };
+    let members = cluster.view().members.into_iter();
+    let members = members
+        .filter(MemberView::is_expected)
+        .map(|it| (it, Answer::Unknown));
+    let none = ConfigChange::default();
+    let outcome = confirmation::outcome((shared, cluster), Some(&latest), &none, members.collect());
+    !outcome.await.0.is_partial
 }
 
 /// Refuses to replace a list or an object that another node has changed since the request read it at version `seen`.
