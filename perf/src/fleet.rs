@@ -126,6 +126,7 @@ pub(crate) fn run(options: &FleetOptions) -> Result<()> {
             _ => servers.extend(Server::find(adapter::load(name)?)?),
         }
     }
+    ensure!(!servers.is_empty(), "none of the brokers is installed");
     let calls = if options.system_calls {
         SystemCalls::Count
     } else {

@@ -95,3 +95,21 @@ fn costs_shows_each_failure_and_measures_the_other_rows() {
         assert!(table.contains(row), "{table}");
     }
 }
+
+#[test]
+fn fleet_fails_if_none_of_its_brokers_is_installed() {
+    let programs = tempfile::tempdir().expect("there is a temporary directory");
+    for name in ["skein", "loadgen"] {
+        symlink("/bin/false", programs.path().join(name)).expect("the directory is writable");
+    }
+    let output = Command::new(env!("CARGO_BIN_EXE_perf"))
+        .args(["fleet", "--brokers", "flashmq"])
+        .env("SKEIN_PERF_PROGRAMS", programs.path())
+        .envs(["PATH", "XDG_CACHE_HOME"].map(|name| (name, programs.path())))
+        .env_remove("SKEIN_PERF_FLASHMQ")
+        .output()
+        .expect("perf starts");
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1));
+    assert!(printed.contains("none of the brokers"), "{printed}");
+}

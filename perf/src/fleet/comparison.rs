@@ -71,7 +71,11 @@ impl<'a> Comparison<'a> {
 
     /// Prints the completed rows, even after an interrupt, which `outcome` reports.
     pub(crate) fn finish(self, outcome: Result<()>) -> Result<()> {
-        println!("{}", self.times.markdown());
+        let times = self.times.markdown();
+        println!("{times}");
+        if times.contains('*') {
+            println!("* The generator lagged, so these latencies are too high.\n");
+        }
         print_table(&self.counts);
         outcome?;
         ensure!(self.failures == 0, "some measurements failed");
