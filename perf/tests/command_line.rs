@@ -103,10 +103,9 @@ fn fleet_fails_if_none_of_its_brokers_is_installed() {
         symlink("/bin/false", programs.path().join(name)).expect("the directory is writable");
     }
     let output = Command::new(env!("CARGO_BIN_EXE_perf"))
-        .args(["fleet", "--brokers", "flashmq"])
+        .args(["fleet", "--brokers", "aedes", "--variants", "base"])
         .env("SKEIN_PERF_PROGRAMS", programs.path())
-        .envs(["PATH", "XDG_CACHE_HOME"].map(|name| (name, programs.path())))
-        .env_remove("SKEIN_PERF_FLASHMQ")
+        .env("XDG_CACHE_HOME", programs.path())
         .output()
         .expect("perf starts");
     let printed = String::from_utf8_lossy(&output.stderr);
