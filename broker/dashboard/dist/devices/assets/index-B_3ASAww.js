@@ -1,0 +1,1 @@
+import "../../assets/index-B_3ASAww.js";

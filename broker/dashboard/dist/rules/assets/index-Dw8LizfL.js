@@ -1,1 +1,0 @@
-import "../../assets/index-Dw8LizfL.js";
