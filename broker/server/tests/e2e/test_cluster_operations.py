@@ -160,19 +160,13 @@ def test_a_new_node_that_cannot_bind_a_listener_leads_nothing_until_it_has_its_o
     for node in first, stuck:
         node.expect_log(f"{PEER_WARNINGS}|config_refused")
     until(lambda: "skein config set KEY VALUE --node n1" in stuck.log(), "the alarm names the remedy", 30)
-
-    def leads_nothing():
-        partitions = status(first)["partitions"]
-        shares = [(it["weight"], it["leaders"]) for it in partitions["nodes"] if it["name"] == "n1"]
-        return shares == [(0, 0)] and partitions["balanced"]
-
-    until(leads_nothing, "it is a member without partitions", 60)
     names = fill(first)
+    assert "n1" not in [it["name"] for it in status(first)["partitions"]["nodes"]]
 
     port = free_port()
     silent = {listener: {"bind": f"{HOST}:{port}", "ssl_options": tls}}
     code, refusal = call(first, "PUT", "/configs?node=n1", silent)
-    assert code == 409 and "ssl_options.verify` without naming it" in refusal["message"]
+    assert code == 409 and "ssl_options.verify` is turned off" in refusal["message"]
     whole = json.dumps({"bind": f"{HOST}:{port}", "ssl_options": tls | {"verify": "verify_none"}})
     replace = ("config", "set", listener, whole, "--node", "n1")
     rebind = ("config", "set", f"{listener}.bind", f"{HOST}:{port}", "--node", "n1")
@@ -189,7 +183,7 @@ def test_a_new_node_that_cannot_bind_a_listener_leads_nothing_until_it_has_its_o
     with pytest.raises((ssl.SSLError, ConnectionError, Closed)), RawClient((HOST, port), kind="ssl") as stranger:
         stranger.connect("stranger")
 
-    assert dropped in run(first, *replace)
+    assert dropped in run(first, *replace, "--yes")
     # A node's own change can be undone, but not one from before the conversion.
     run(first, "config", "rollback", "1", "--node", "n1")
     code, refusal = call(first, "POST", "/config/rollback?node=n0", {"version": 0})
