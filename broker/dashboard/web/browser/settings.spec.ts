@@ -88,7 +88,7 @@ test("a restore shows what stays deleted, and offers to bring it back", async ({
   await button(page, "Restore").click();
   await button(page, "Preview").click();
   await answer(page, "Restart and restore", "Stays deleted: Bans (1)", "Cancel");
-  await page.getByText("Also undo changes of access control").click();
+  await page.getByRole("switch", { name: "Also undo changes of access control" }).check();
   await button(page, "Preview").click();
   await answer(page, "Restart and restore", "Restored: Bans (1)");
   // The page's requests would fail during the restart.
