@@ -16,6 +16,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_api::{CONFIRM, ErrorCode, OPEN_ACCESS};
 use broker_config::{API_ADDRESS_FILE, API_KEY_FILE, Config};
+use broker_control::UNCONFIRMED;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use ureq::http::{HeaderValue, Request, Response, header};
@@ -76,6 +77,14 @@ pub(crate) enum CliError {
 }
 
 impl CliError {
+    /// The refusal of an offline change that ends this protection without `--yes`.
+    pub(crate) fn unconfirmed(ended: &[String]) -> Self {
+        let ended = ended.join("; ");
+        Self::Refused(format!(
+            "{UNCONFIRMED}{ended}\nto confirm, add `--yes` to the command"
+        ))
+    }
+
     /// The error message.
     pub(crate) fn into_reason(self) -> String {
         match self {

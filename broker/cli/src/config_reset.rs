@@ -77,12 +77,10 @@ fn reset_offline(
     if let Ok(after) = broker_config::load_changed(config, &changes, environment) {
         let last = Protection::read(data_dir);
         let ended = last.losses(&after.config).into_iter().map(|it| it.effect);
-        let ended = ended.collect::<Vec<_>>().join("; ");
+        let ended: Vec<_> = ended.collect();
         if !ended.is_empty() {
             if !is_confirmed {
-                return Err(CliError::Refused(format!(
-                    "nothing is changed without confirmation: {ended}\nto confirm, add `--yes` to the command"
-                )));
+                return Err(CliError::unconfirmed(&ended));
             }
             let kept = last.kept_by(&after.config);
             fs::write(data_dir.join(PROTECTION_FILE), kept.to_string())?;

@@ -9,9 +9,7 @@ mod state;
 mod typed_config;
 
 pub(crate) use self::configuration::Configuration;
-pub use self::configuration::{
-    ChangeError, Changed, NodeFailure, NodeHistory, changes_of, values_of,
-};
+pub use self::configuration::{ChangeError, Changed, NodeFailure, NodeHistory};
 pub use self::handle::{Authenticated, BrokerHandle, Guard};
 pub use self::handle::{OfflineSession, Removal, SessionCounts, Sessions, Sightings};
 pub use self::log_level::LogLevels;

@@ -4,8 +4,8 @@
 //! [`Mailboxes`], for example to collect counters or to publish. It is not on the message path, so a slow scrape delays no
 //! client. Pure functions ([`metrics`], [`status`], [`sys_topics`]) render the monitoring output from a [`Snapshot`].
 //!
-//! Modules in import order: the leaves (`clock`, `descriptors`, `files`, `notified`, `process`, `rng`, `sync`), `access`, `shards`,
-//! `cluster`, `backup`, `monitoring`, `admin`, `tasks`, `http`, `control`. Start with [`Control`], then
+//! Modules in import order: the leaves (`clock`, `descriptors`, `files`, `notified`, `process`, `rng`, `sync`, `values`), `access`,
+//! `backup`, `shards`, `cluster`, `monitoring`, `admin`, `tasks`, `http`, `control`. Start with [`Control`], then
 //! `shards/dispatcher.rs`.
 
 #![allow(
@@ -29,6 +29,7 @@ mod rng;
 mod shards;
 mod sync;
 mod tasks;
+mod values;
 
 pub use access::{
     AccessChain, AccessHooks, AuthSettings, AuthStats, Ban, BanError, BanStore, Decision,
@@ -40,7 +41,7 @@ pub use access::{TenantError, TenantRecord, TenantState, TenantStore, TenantUsag
 pub use admin::{
     Authenticated, BacklogSource, BrokerHandle, ChangeError, Changed, ConfigAction, ConfigChange,
     Guard, LoadedValues, LogLevels, MetricsSource, NodeFailure, NodeHistory, OutcomesSource,
-    ReloadRequest, Risks, SharedConfig, UNCONFIRMED, changes_of, values_of,
+    ReloadRequest, Risks, SharedConfig, UNCONFIRMED,
 };
 pub use admin::{OfflineSession, Removal, SessionCounts, Sessions, Sightings};
 pub use backup::{
@@ -80,3 +81,4 @@ pub use store_rocks::{
     CLUSTER_STATE, DamagedStore, REPEATED_DAMAGE, damage_found_at, is_unconfirmed, prepare_to_join,
 };
 pub use sync::{locked, read_locked, write_locked};
+pub use values::{changes_of, values_of};

@@ -228,12 +228,10 @@ impl Reload {
             ..config
         };
         let applied = self.broker.as_ref().map(BrokerHandle::config);
-        let mut notes = Vec::new();
-        notes.extend(telemetry::unapplied(&self.config, &config));
         let report = Report {
             changed: changed_listeners(&self.config, &config),
             for_new_connections: applied.and_then(|it| changes::for_new_connections(&it, values)),
-            notes,
+            notes: Vec::from_iter(telemetry::unapplied(&self.config, &config)),
             needs_restart: changes::needs_restart(&self.started, values),
             ..Report::default()
         };

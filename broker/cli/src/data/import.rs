@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use broker_config::FileSnapshot;
-use broker_control::{RestorePreview, RestoreReason, RestoreTarget, Restored, UNCONFIRMED};
+use broker_control::{RestorePreview, RestoreReason, RestoreTarget, Restored};
 use serde_json::{Value, json};
 use store_archive::FAMILIES;
 use store_model::Family;
@@ -51,10 +51,7 @@ pub(super) fn data_import(
             return Err(CliError::Refused(NO_REASON.to_owned()));
         }
         if !arguments.restore.yes && !preview.settings.ended.is_empty() {
-            return Err(CliError::Refused(format!(
-                "{UNCONFIRMED}{}\nto confirm, add `--yes` to the command",
-                preview.settings.ended.join("; ")
-            )));
+            return Err(CliError::unconfirmed(&preview.settings.ended));
         }
         let done = target.restore(&archive, &preview);
         restored = Some(done.map_err(|error| CliError::with_sources(&error))?);

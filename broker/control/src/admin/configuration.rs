@@ -24,8 +24,8 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use self::check::Answer;
+pub use self::history::NodeHistory;
 pub(crate) use self::history::read_changes;
-pub use self::history::{NodeHistory, changes_of, values_of};
 pub(crate) use self::joining::{initial_state, until_joined};
 use super::reload::{self, ConfigAction, ConfigChange, SharedConfig};
 use super::risks::Risks;
@@ -389,19 +389,13 @@ async fn undo(
     loop {
         let latest = cluster.consensus.latest().await.ok()?;
         let history = latest.state.history();
-        let mut keys = Vec::new();
-        // The oldest comes last.
-        let new: Vec<_> = history
+        let mut versions: Vec<Vec<_>> = history
             .take_while(|it| it.0.version > base.state.version)
+            .map(|(_, keys)| keys.collect())
             .collect();
-        for (index, (_, changed)) in new.into_iter().rev().enumerate() {
-            let changed: Vec<_> = changed.collect();
-            if index == 0 {
-                keys = changed;
-            } else {
-                keys.retain(|key| !changed.contains(key));
-            }
-        }
+        // The oldest is that of the change, and comes last.
+        let mut keys = versions.pop().unwrap_or_default();
+        keys.retain(|key| !versions.iter().any(|later| later.contains(key)));
         let mut values = latest.state.values.clone();
         for key in keys {
             values.remove(key);

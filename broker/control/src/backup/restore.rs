@@ -7,10 +7,10 @@ use std::io::{self, BufReader, Seek as _};
 use std::path::{Path, PathBuf};
 
 use broker_config::{
-    ArchivedAccess, CHANGES_FILE, Change, Changes, FileSnapshot, PROTECTION_FILE, Protection,
-    RestoreMode, RestorePlan, Scope, access_files, load_snapshot,
+    ArchivedAccess, CHANGES_FILE, Changes, FileSnapshot, PROTECTION_FILE, Protection, RestoreMode,
+    RestorePlan, Scope, access_files, load_snapshot,
 };
-use broker_consensus::{Entry, Values, edit_backup};
+use broker_consensus::{Values, edit_backup};
 use store_archive::{Attachment, Item};
 use store_model::Family;
 use store_rocks::{
@@ -22,6 +22,7 @@ use super::archives::{HISTORY_FILE, INSTALLATION_FILE};
 use super::preview::{EntryCounts, RestorePreview, RestoreReason, RestoreRequest};
 use super::selection::{Selection, TENANTS, Tables, open_tables};
 use crate::files::write_private;
+use crate::values::{changes_of, values_of};
 
 /// One of these is in the data directory of every broker that has run.
 const SIGNS_OF_USE: [&str; 3] = ["secret", "store/records", CHANGES_FILE];
@@ -261,20 +262,9 @@ impl RestoreTarget {
 
     /// Removes other nodes' values from the configuration that a restored cluster is founded with.
     fn remove_node_values(&self, values: &mut Values) {
-        let change = |(key, Entry { value, by, at })| {
-            let scope = Scope::default();
-            let change = Change {
-                value,
-                by,
-                at,
-                scope,
-            };
-            (key, change)
-        };
-        let mut changes = Changes(values.clone().into_iter().map(change).collect());
+        let mut changes = changes_of(values.clone(), Scope::default());
         changes.remove_node_values(self.file.as_ref().unwrap_or(&FileSnapshot::default()));
-        let entry = |(key, Change { value, by, at, .. })| (key, Entry { value, by, at });
-        *values = changes.0.into_iter().map(entry).collect();
+        *values = values_of(&changes);
     }
 
     fn inspect(

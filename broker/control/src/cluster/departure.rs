@@ -154,7 +154,7 @@ impl Cluster {
         })
     }
 
-    fn committed_map(&self) -> Option<Arc<PartitionMap>> {
+    pub(super) fn committed_map(&self) -> Option<Arc<PartitionMap>> {
         let state = self.consensus.applied()?.state;
         state.partitions.as_ref().map(|it| Arc::clone(&it.map))
     }

@@ -59,8 +59,7 @@ impl Cluster {
 
     /// Whether this node knows the partition map of a cluster.
     pub(crate) fn has_map(&self) -> bool {
-        let applied = self.consensus.applied();
-        applied.is_some_and(|it| it.state.partitions.is_some())
+        self.committed_map().is_some()
     }
 
     /// See [`is_connected`].

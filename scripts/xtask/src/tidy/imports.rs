@@ -12,7 +12,7 @@ const ORDERS: &[(&str, &str)] = &[
     ),
     (
         "broker/control",
-        "clock descriptors files notified process rng sync access backup shards cluster monitoring admin tasks http control",
+        "clock descriptors files notified process rng sync values access backup shards cluster monitoring admin tasks http control",
     ),
     (
         "shard/engine",

@@ -5,13 +5,14 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use broker_config::{Change, Changes, Scope};
-use broker_consensus::{Entry, Revision, State, Values};
+use broker_config::{Changes, Scope};
+use broker_consensus::{Revision, State, Values};
 use serde::{Deserialize, Serialize};
 
 use crate::admin::reload::ConfigChange;
 use crate::backup::HISTORY_FILE;
 use crate::files::{REWRITTEN_BYTES_MAX, append_private, write_private};
+use crate::values::{changes_of, values_of};
 
 /// Bytes of appended records. Full: the file is compacted.
 const APPENDED_BYTES_MAX: u64 = 64 << 10;
@@ -113,31 +114,6 @@ impl ConfigChange {
     }
 }
 
-/// Converts run-time changes to replicated values, dropping whether each is for a node or a
-/// cluster.
-#[must_use]
-pub fn values_of(changes: &Changes) -> Values {
-    let entry = |(key, Change { value, by, at, .. })| (key, Entry { value, by, at });
-    changes.0.clone().into_iter().map(entry).collect()
-}
-
-/// The inverse of [`values_of`] for [stored values](Changes::from_stored). It gives every change the same `scope`.
-#[must_use]
-pub fn changes_of(values: Values, scope: Scope) -> Changes {
-    let change = |(key, Entry { value, by, at })| {
-        (
-            key,
-            Change {
-                value,
-                by,
-                at,
-                scope,
-            },
-        )
-    };
-    Changes::from_stored(values.into_iter().map(change))
-}
-
 /// The changes in force; none if they can't be read.
 pub(crate) async fn read_changes(data_dir: Option<PathBuf>) -> Changes {
     let read = || Changes::read(data_dir?).ok()?;
@@ -150,6 +126,9 @@ pub(crate) async fn read_changes(data_dir: Option<PathBuf>) -> Changes {
 
 #[cfg(test)]
 mod tests {
+    use broker_config::Change;
+    use broker_consensus::Entry;
+
     use super::*;
 
     fn weight(value: u64) -> Changes {

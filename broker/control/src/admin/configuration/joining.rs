@@ -13,11 +13,12 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::history::{read_changes, values_of};
+use super::history::read_changes;
 use super::standing::Standing;
 use super::{Attempt, Configuration};
 use crate::admin::state::Shared;
 use crate::cluster::Cluster;
+use crate::values::values_of;
 
 /// The pause between two checks whether the node has joined.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
